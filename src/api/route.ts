@@ -212,7 +212,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         throw change && !answer.type ? unansweredChange(error) : error
       })
       nameIt(result)
-      if (change && !answer.type && !definition.needsNoStateFile) await dataDisk.saved()
+      if (change && !answer.type && !definition.needsNoStateFile) await dataDisk.commit()
       if (result instanceof Response) return result
       const mayWarn = answer.mayWarn === "on request" ? wantsBody : answer.mayWarn
       if (mayWarn && (result as unknown[]).length > 0) return Response.json({ problems: result })

@@ -69,7 +69,7 @@ export function serveOtherNodes(
       throw error
     })
     audit.write(caller, change, { revision: clusterState.revision }, null)
-    await dataDisk.saved()
+    await dataDisk.commit()
     return result
   }
   const tasks = new ServedTasks(perform, clock)

@@ -92,6 +92,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   components.add({ versionGuard: versionGuard({ dataDir, identity, nodes, log }) })
   const stateFiles = new StateFiles(dataDir, systemClock, log)
   stateFiles.start()
+  components.add({ stateFiles: { close: () => stateFiles.close() } })
   const state = assembleClusterState(baseContext, {
     options,
     stateFiles,
@@ -413,7 +414,7 @@ function acknowledgeBatch(agent: Agent, batch: ChangeBatch, { restricts }: { res
     restricted ?? null,
     saved,
     // A component may have saved a file for this batch.
-    dataDisk.hasUnsaved ? dataDisk.ended() : null,
+    dataDisk.unsavedPath ? dataDisk.ended() : null,
     synced,
     limited,
   ])

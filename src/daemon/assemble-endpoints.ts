@@ -43,7 +43,7 @@ export function assembleEndpoints(
   const reservations = new Reservations({ ...context, former, contact })
   requests.handle("release", async (params) => {
     const released = await reservations.release(params)
-    await dataDisk.saved()
+    await dataDisk.commit()
     return released
   })
   const pendingRules = new PendingRules({ ...context, awaitsLabels })

@@ -76,7 +76,7 @@ test("a daemon that ends during the second write of a connection is not reported
 
 test("an attach and a detach fail while a state file is not saved, unlike a change of the cluster alone", async () => {
   await f.client.create("networks", { name: "red" })
-  const saved = spyOn(dataDisk, "saved").mockRejectedValue(new OvlError("disk_not_responding", "not saved yet"))
+  const saved = spyOn(dataDisk, "commit").mockRejectedValue(new OvlError("disk_not_responding", "not saved yet"))
   const outcomes = {
     network: await failure(f.client.create("networks", { name: "blue" })),
     attach: await failure(f.client.attach({ network: "red", name: "web", netns: "/run/netns/web" })),

@@ -54,7 +54,7 @@ test("changes are written together, the last ones at the close, and none after i
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids }) })
   const add = (id: string) => {
     ids.push(id)
-    file.saveSoon(200)
+    file.changed(200)
     clock.advance(100)
   }
   add("a")
@@ -65,7 +65,7 @@ test("changes are written together, the last ones at the close, and none after i
   add("c")
   file.close()
   add("d")
-  file.flush()
+  await file.commit()
   expect(start().loaded).toEqual({ ids: ["a", "b", "c"] })
 })
 
@@ -76,7 +76,7 @@ test.each([
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["old"] }) })
   for (let turns = 0, isDone = false; !isDone; turns++) {
     file.changed()
-    const write = file.flushInBackground().then(() => (isDone = true))
+    const write = file.commit().then(() => (isDone = true))
     for (let turn = 0; turn < turns && !isDone; turn++) await nextTurn()
     const hadEnded: boolean = isDone
     change(file)
@@ -89,7 +89,7 @@ test.each([
 test("a write that is under way does not undo a later save", async () => {
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["old"] }) })
   file.changed()
-  const write = file.flushInBackground()
+  const write = file.commit()
   while (dataDisk.pendingContent(file.path) === undefined) await Promise.resolve()
   file.save({ ids: ["new"] })
   await write
@@ -101,7 +101,7 @@ test("the cancelled write of a removed file does not disturb its successor, at w
   const write = (id: string) => {
     const file = files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: [id] }) })
     file.changed()
-    return { file, done: file.flushInBackground() }
+    return { file, done: file.commit() }
   }
   for (let turns = 0; turns < 40; turns++) {
     const old = write("old".repeat(1_000))
@@ -115,20 +115,37 @@ test("the cancelled write of a removed file does not disturb its successor, at w
 test("a scheduled write that fails is repeated without a further change", async () => {
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["a"] }) })
   spyOn(dataDisk, "writeInBackground").mockRejectedValueOnce(new Error("no space left"))
-  file.saveSoon(0)
+  file.changed(0)
   await until(() => {
     clock.advance(1_000)
-    return file.isSaved
+    return !file.isChanged
   }, "the file is written")
   expect(start().loaded).toEqual({ ids: ["a"] })
+})
+
+test("a commit waits for the files that were marked without a delay, and writes no others", async () => {
+  const { files } = start()
+  const content = () => ({ ids: [] })
+  files.open(STATE_FILES.withdrawn, schema, { content }).changed()
+  files.open(STATE_FILES.docker, schema, { content }).changed(200)
+  await files.commit()
+  expect(names()).toEqual(["withdrawn.json"])
+})
+
+test("the end of the daemon writes the changes of a file that its part has not closed", () => {
+  const { files } = start()
+  files.open(STATE_FILES.docker, schema, { content: () => ({ ids: [] }) }).changed(200)
+  files.close()
+  expect(names()).toEqual(["docker.json"])
 })
 
 test("no write in the background lands after close", async () => {
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["a"] }) })
   file.changed()
-  const first = file.flushInBackground()
+  const first = file.commit()
   await nextTurn()
-  const second = file.flushInBackground()
+  file.changed()
+  const second = file.commit()
   await first
   file.close()
   fs.rmSync(path)
@@ -140,15 +157,16 @@ test("a change during a write in the background is still to be written, and so i
   const ids = ["a"]
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids }) })
   file.changed()
-  const write = file.flushInBackground()
+  const write = file.commit()
+  while (dataDisk.pendingContent(file.path) === undefined) await Promise.resolve()
   ids.push("b")
-  file.changed()
+  file.changed(1_000)
   await write
   expect([start().loaded, file.isChanged]).toEqual([{ ids: ["a"] }, true])
   spyOn(dataDisk, "writeInBackground").mockRejectedValueOnce(new Error("no space left"))
-  await file.flushInBackground()
+  await expect(file.commit()).rejects.toThrow("no space left")
   expect([start().loaded, file.isChanged]).toEqual([{ ids: ["a"] }, true])
-  await file.flushInBackground()
+  await file.commit()
   expect([start().loaded, file.isChanged, names()]).toEqual([{ ids: ["a", "b"] }, false, ["withdrawn.json"]])
 })
 
@@ -256,10 +274,10 @@ test("while the data disk hangs, a record below /run is written, and a late stat
   dataDisk.write({ path: dir, steps: [["readFileSync", reader]] })
   file.trySave({ ids: [] })
   files.open(WORKLOAD_RECORD, schema, { path: join(run, "record") }).save({ ids: [] })
-  const whileHung = { records: fs.readdirSync(run), isSaved: file.isSaved }
+  const whileHung = { records: fs.readdirSync(run), unsavedPath: dataDisk.unsavedPath }
   close(writer)
   dataDisk.close()
   close(reader)
   fs.rmSync(run, { recursive: true })
-  expect(whileHung).toEqual({ records: ["record"], isSaved: false })
+  expect(whileHung).toEqual({ records: ["record"], unsavedPath: file.path })
 })

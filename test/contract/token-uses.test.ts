@@ -76,7 +76,7 @@ async function useAndStop(...pausesMs: number[]) {
         const save = () => {
           saved = content()
         }
-        return { load: () => saved, trySave: save, saveSoon: save, close() {} }
+        return { load: () => saved, changed: save, close() {} }
       },
     })
   h.replication.leader = null

@@ -84,5 +84,5 @@ export class ForeignRecords implements Component {
 
 async function eraseOnDisk(erase: () => unknown): Promise<void> {
   await erase()
-  await dataDisk.saved()
+  await dataDisk.commit()
 }

@@ -15,6 +15,8 @@ import type { StateFile, StateFiles } from "../host/state-file.ts"
 
 const PENDING_REMOVALS_MAX = 16_384
 const REMOVALS_RETRY_MS = 1_000
+/** With a delay, no other request waits for the file. */
+const SAVE_DELAY_MS = 10
 
 export const removalsFileSchema = z.object({ format: z.literal(1), clusterId: z.string(), ids: z.array(z.string()) })
 
@@ -45,8 +47,6 @@ export class PendingRemovals {
   readonly #file: StateFile<z.infer<typeof removalsFileSchema>>
   readonly #sending: Job
   #warned = false
-  /** True while the file lacks a removal, because the disk has refused its write. */
-  #lacksRemoval = false
 
   constructor(options: PendingRemovalsOptions) {
     this.#options = options
@@ -78,7 +78,7 @@ export class PendingRemovals {
   /**
    * Queues the removal of endpoints, and saves the queue to disk before returning. `delayMs` is how long a server may
    * still create the endpoints. Throws `withdrawals_full` (unavailable) or the system's error; then nothing was added.
-   * Without `needsDisk`, a failed write is only logged.
+   * Without `needsDisk`, the file is only marked as changed.
    */
   add(ids: readonly string[], delayMs = 0, { needsDisk = true } = {}): void {
     const added = ids.filter((id) => !this.#entries.has(id))
@@ -88,15 +88,13 @@ export class PendingRemovals {
       })
     const settledAt = this.#options.clock.monotonic() + delayMs
     for (const id of added) this.#entries.set(id, { settledAt, removedAt: null })
-    if (!needsDisk) this.#file.changed()
     try {
       if (needsDisk) this.#file.save()
-      else this.#file.trySave()
+      else this.#file.changed()
     } catch (error) {
       for (const id of added) this.#entries.delete(id)
       throw error
     }
-    this.#lacksRemoval = !this.#file.isSaved
     this.#sending.request(REMOVALS_RETRY_MS)
   }
 
@@ -105,8 +103,7 @@ export class PendingRemovals {
    * cluster state is saved: a boot with that state alone would never learn that the cluster still has the endpoints.
    */
   requireSaved(): void {
-    if (this.#lacksRemoval) this.#file.save()
-    this.#lacksRemoval = false
+    this.#file.requireSaved()
   }
 
   /** Removes all pending endpoints from the cluster. Never throws; failures are retried. */
@@ -122,7 +119,7 @@ export class PendingRemovals {
     if (complete.length === 0) return
     for (const id of complete) this.#entries.delete(id)
     if (this.#options.cache) void this.keepUntilSaved(complete)
-    else this.#file.trySave()
+    else this.#file.changed()
   }
 
   /**
@@ -136,11 +133,11 @@ export class PendingRemovals {
     for (const id of ids) this.#unsaved.add(id)
     cache.afterNextWrite(() => {
       for (const id of ids) this.#unsaved.delete(id)
-      this.#file.saveSoon(0)
+      this.#file.changed(SAVE_DELAY_MS)
     })
-    this.#file.changed()
-    const isKept = this.#unsaved.size <= PENDING_REMOVALS_MAX && (await this.#file.flushInBackground())
-    if (!isKept) await cache.saveOrDelete()
+    this.#file.changed(SAVE_DELAY_MS)
+    if (this.#unsaved.size > PENDING_REMOVALS_MAX) return cache.saveOrDelete()
+    await this.#file.commit().catch(() => cache.saveOrDelete())
   }
 
   /**

@@ -46,8 +46,6 @@ interface Client {
   endpointIds: Set<string>
   answers: AnsweredNames
   file: StateFile<z.infer<typeof savedSchema>>
-  /** The monotonic time at which a sweep last wrote the file. */
-  sweptAt: number
   /** Set by the first sweep after the workload's end. Its last flows need their names until the next sweep. */
   hasEnded: boolean
 }
@@ -109,7 +107,7 @@ export class LearntAddresses implements Component {
   /** Notes a packet of the endpoint's workload, which extends the lifetime of the address. */
   notePacket(endpointId: string, address: string, time: number): void {
     const client = this.#byEndpoint.get(endpointId)
-    if (client?.answers.use(address, time)) client.file.changed()
+    if (client?.answers.use(address, time)) client.file.changed(SAVE_TIMES_DELAY_MS)
   }
 
   clusterStateSynced(): void {
@@ -205,7 +203,7 @@ export class LearntAddresses implements Component {
     const before = answers.size
     change(answers)
     this.#pairs += answers.size - before
-    file.changed()
+    file.changed(SAVE_TIMES_DELAY_MS)
   }
 
   /** Removes expired addresses and the answers of ended workloads. A timer calls it. Never rejects. */
@@ -218,7 +216,7 @@ export class LearntAddresses implements Component {
     if (this.#clients.size > 0) this.#sweepLater()
   }
 
-  /** Removes what has ended or expired, and saves changed times. It yields after each small step. */
+  /** Removes what has ended or expired. It yields after each small step. */
   *#sweepClient(client: Client): Generator<void> {
     if (client.file.isClosed) return
     const hadEnded = client.hasEnded
@@ -232,10 +230,6 @@ export class LearntAddresses implements Component {
       yield
       if (client.file.isClosed) return
     }
-    const now = this.#deps.clock.monotonic()
-    if (now - client.sweptAt < SAVE_TIMES_DELAY_MS) return
-    client.sweptAt = now
-    yield void client.file.flushInBackground()
   }
 
   #sweepLater(): void {
@@ -293,14 +287,14 @@ export class LearntAddresses implements Component {
   }
 
   #emptyClient(fileName: string): Client {
-    const { stateFiles, clock } = this.#deps
+    const { stateFiles } = this.#deps
     const endpointIds = new Set<string>()
     const answers = new AnsweredNames()
     const file = stateFiles.open(STATE_FILES.answers, savedSchema, {
       path: stateFiles.pathOf(STATE_FILES.answers, fileName),
       content: () => ({ endpointIds: [...endpointIds], addresses: [...answers.values()] }),
     })
-    const client = { endpointIds, answers, file, sweptAt: clock.monotonic(), hasEnded: false }
+    const client = { endpointIds, answers, file, hasEnded: false }
     this.#clients.add(client)
     this.#sweepLater()
     return client
@@ -315,7 +309,7 @@ export class LearntAddresses implements Component {
   }
 
   #saveSoon({ file, answers }: Client): void {
-    file.saveSoon(SAVE_DELAY.leastMs + answers.size * SAVE_DELAY.perPairMs)
+    file.changed(SAVE_DELAY.leastMs + answers.size * SAVE_DELAY.perPairMs)
   }
 }
 

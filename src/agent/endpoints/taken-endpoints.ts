@@ -228,7 +228,7 @@ export class TakenEndpoints {
     await records.remove(kept)
     // A reboot without a server must not find the endpoints in the cache.
     await saveClusterState()
-    await dataDisk.saved()
+    await dataDisk.commit()
     if (this.#isSynced && (await isInSync()))
       await cluster.acknowledgeTakeovers({ nodeId, ids: takeovers.map(({ id }) => id) })
   }

@@ -116,7 +116,7 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     const ofClient = this.#added.get(client) ?? 0
     if (ofAll >= FLOWS_MAX && ofClient >= RESERVED_FLOWS) {
       this.history.lose(row.verdict, row.last)
-      return this.file.changed()
+      return this.saveLater()
     }
     this.#added.set(row.verdict, ofAll + 1).set(client, ofClient + 1)
     super.add(row)
@@ -136,7 +136,7 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     const owner = this.#ownerBetween(flow.source, earliest, latest)
     if (!owner) return false
     const record = (row: FlowRow) => this.#record(owner, row, flow.destination, latest)
-    if (this.history.count(flow, readAt, record)) this.file.changed()
+    if (this.history.count(flow, readAt, record)) this.saveLater()
     return owner.until === undefined
   }
 

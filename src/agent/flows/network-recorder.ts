@@ -56,7 +56,7 @@ export class NetworkRecorder extends Recording<NetworkRecorderOptions> {
 
   count(flow: KernelFlow, readAt: number): boolean {
     const isRecordedElsewhere = this.#isOfRemoteClient(flow, readAt) || this.#isToConsul(flow)
-    if (!isRecordedElsewhere && this.history.count(flow, readAt)) this.file.changed()
+    if (!isRecordedElsewhere && this.history.count(flow, readAt)) this.saveLater()
     return true
   }
 

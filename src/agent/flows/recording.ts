@@ -25,6 +25,8 @@ import type { FlowReader, FlowSink } from "./flow-reader.ts"
 
 /** The delay between a change, such as a new owner of an address, and the write of the file. */
 const SAVE_DELAY_MS = 1_000
+/** The longest delay of new counts. The recorder normally saves them earlier, after its next reading. */
+const SAVE_COUNTS_DELAY_MS = 60_000
 
 export interface RecordingOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock" | "log"> {
   stateFiles: StateFiles
@@ -58,10 +60,7 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
     const history = predecessor?.history ?? new FlowHistory(saved ?? { began: deps.clock.now(), isLate: false })
     this.history = history
     this.noteLineage()
-    if (predecessor) {
-      this.file.changed()
-      this.file.flush()
-    }
+    if (predecessor) this.file.trySave()
     const hasNamespace = deps.kernel.identify(hiddenNamespace(networkId)) !== null
     this.#hasMissed = hasNamespace && !history.isRecording
     // The recording starts over: a reboot loses the kernel's unread counts, and a power cut may damage the file.
@@ -110,7 +109,7 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
   /** Records a flow that ends in the daemon, which the kernel's tables do not see. */
   add(row: FlowRow): void {
     this.history.add(row)
-    this.file.changed()
+    this.saveLater()
   }
 
   /** Notes that the kernel stops recording without a loss. Call it after a last reading. */
@@ -154,7 +153,8 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
 
   /** Writes the file if the history has changed. */
   async save(): Promise<void> {
-    await this.file.flushInBackground()
+    // The file has logged the failure, and tries again.
+    await this.file.commit().catch(() => {})
   }
 
   forgetCounters(deleted: readonly KernelFlow[]): void {
@@ -190,8 +190,12 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
     this.file.close()
   }
 
+  protected saveLater(): void {
+    this.file.changed(SAVE_COUNTS_DELAY_MS)
+  }
+
   protected saveSoon(): void {
-    this.file.saveSoon(SAVE_DELAY_MS)
+    this.file.changed(SAVE_DELAY_MS)
   }
 }
 

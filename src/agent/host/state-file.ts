@@ -3,14 +3,14 @@ import { readdirSync, readFileSync, rmSync, statSync } from "node:fs"
 import { uptime } from "node:os"
 import { join } from "node:path"
 import type * as z from "zod"
-import { type Clock, Timer } from "../../base/clock.ts"
+import type { Clock } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { type Log, silentLog } from "../../base/log.ts"
 import { dataDisk, type DiskWrite, writeNow } from "../../linux/files/disk-thread.ts"
 import { isShortage } from "../../linux/errno.ts"
 import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { removal, replacement } from "./atomic-files.ts"
-import { BackgroundFile } from "./background-file.ts"
 import { DamagedFiles, statsOf } from "./damaged-files.ts"
 import { isUnfinished, originalName, STATE_FILES, type StateFileKind, WORKLOAD_RECORD } from "./data-files.ts"
 
@@ -19,6 +19,8 @@ const RETRY_MS = 5_000
 /** The state files of one data directory. */
 export class StateFiles {
   readonly damaged: DamagedFiles
+  /** The files that lack a change. Only `StateFile` changes this set. */
+  readonly marked = new Set<StateFile<unknown>>()
 
   constructor(
     readonly dataDir: string,
@@ -60,9 +62,14 @@ export class StateFiles {
     }
   }
 
-  /** See `DiskThread.saved`. */
-  saved(): Promise<void> {
-    return dataDisk.saved()
+  /** Writes the last changes of all files. */
+  close(): void {
+    for (const file of this.marked) file.close()
+  }
+
+  /** See `DiskThread.commit`. */
+  commit(): Promise<void> {
+    return dataDisk.commit()
   }
 
   /** Returns the path of a state file. If `kind` is a folder, `name` is the file in that folder. */
@@ -106,7 +113,7 @@ export class StateFiles {
 export interface StateFileOptions<T> {
   /** The file's path. The default is the path of the file's kind. */
   path?: string
-  /** Returns the content that `flush` writes. Null removes the file. */
+  /** Returns the file's present content. Null removes the file. */
   content?: () => T | null
 }
 
@@ -114,25 +121,22 @@ export class StateFile<T> {
   readonly path: string
   /** Set by `load` if a power cut has left the file incomplete, which is normal without fsync(2). It is removed. */
   isTorn = false
-  readonly #timer: Timer
-  readonly #background: BackgroundFile
-  readonly #writeOptions: { durable: boolean; makesFolder?: boolean }
+  readonly #writing: Job
   /** The number of calls of `changed`, and how many of those changes are saved in the file. */
   #changes = 0
   #savedChanges = 0
+  /** The error of the last write that did not throw it, until the file is written. */
+  #failure: unknown = null
 
   constructor(
     private readonly files: StateFiles,
-    private readonly kind: StateFileKind,
+    readonly kind: StateFileKind,
     private readonly schema: z.ZodType<T>,
     private readonly options: StateFileOptions<T>,
   ) {
     this.path = options.path ?? files.pathOf(kind)
-    this.#timer = new Timer(files.clock, async () => {
-      if (!(await this.flushInBackground())) this.#timer.setUnlessPending(RETRY_MS)
-    })
-    this.#writeOptions = { durable: !kind.isVolatile, makesFolder: kind.isFolder }
-    this.#background = new BackgroundFile(this.path, this.#writeOptions)
+    const retry = { clock: files.clock, ms: RETRY_MS }
+    this.#writing = new Job(() => this.#writeInBackground(), { retry, isDeferred: true })
   }
 
   /**
@@ -148,7 +152,7 @@ export class StateFile<T> {
   }
 
   get isClosed(): boolean {
-    return this.#timer.isClosed
+    return this.#writing.isClosed
   }
 
   /**
@@ -177,102 +181,102 @@ export class StateFile<T> {
   }
 
   /**
-   * Writes the file, or throws the system's error. Null removes the file, but not its damaged copies. On a disk that
-   * stalls the write ends later: await `dataDisk.saved` before you tell others of the change, as the API does.
+   * Marks the content as changed. Without a delay the write begins when the caller's synchronous code has ended, and
+   * `dataDisk.commit` waits for it. Changes within `delayMs` are written together. A failure is logged and retried.
    */
-  save(value: T | null = this.options.content!(), { isOptional = false } = {}): void {
-    const { path } = this
-    const options = this.#writeOptions
-    this.#background.cancel()
-    this.#prepare()
-    const write = value === null ? removal(path, options) : replacement(path, this.#serialize(value), 0o600, options)
-    this.#write({ ...write, isOptional })
+  changed(delayMs = 0): void {
+    if (this.isClosed) return
+    this.#changes++
+    this.files.marked.add(this)
+    if (delayMs > 0) this.#writing.request(delayMs)
+    else dataDisk.addToCommit(this.path, this.#writing.run())
   }
 
-  /** False while the file lacks a change, also one whose write is late. */
-  get isSaved(): boolean {
-    return !this.isChanged && dataDisk.pendingContent(this.path) === undefined
+  /** Resolves when the file has the changes so far, whatever their delay. Rejects with the system's error. */
+  async commit(): Promise<void> {
+    const changes = this.#changes
+    if (this.isChanged) await this.#writing.run()
+    if (this.#savedChanges < changes) throw this.#failure
   }
 
-  /** Repeats a failed or late write, so that no file that is written afterwards overtakes it. Throws like `save`. */
+  /**
+   * Writes the file before it returns, for a change that must be refused if the disk refuses it. Throws the system's
+   * error. Null removes the file, but not its damaged copies. On a disk that stalls the write ends later, and
+   * `dataDisk.commit` waits for it.
+   */
+  save(value: T | null = this.options.content!()): void {
+    this.#write(this.#prepare(value))
+  }
+
+  /** Writes the file like `save`, but only logs a failure. It does not retry. */
+  trySave(value: T | null = this.options.content!()): void {
+    try {
+      this.#write({ ...this.#prepare(value), isOptional: true })
+    } catch (error) {
+      this.#noteFailure(error)
+    }
+  }
+
   requireSaved(): void {
-    if (!this.isSaved) this.save()
+    if (this.isChanged) this.save()
+  }
+
+  flush(): void {
+    if (this.isChanged && !this.isClosed) this.trySave()
+  }
+
+  /** Writes the last changes, and ignores later ones. */
+  close(): void {
+    if (this.isChanged && !this.isClosed) this.trySave()
+    this.#writing.close()
+    // An empty write waits for the one that is under way, so that the caller may remove the file.
+    dataDisk.write({ path: this.path, steps: [] })
+  }
+
+  /** Call when what the file describes has ended: removes it with its damaged copies. Throws the system's error. */
+  remove(): void {
+    this.files.damaged.remove(this.path)
+    this.save(null)
+  }
+
+  /** Moves a damaged file aside, and returns the write of its new content. */
+  #prepare(value: T | null): DiskWrite {
+    const { path, kind } = this
+    this.files.damaged.moveAside(path)
+    const options = { durable: !kind.isVolatile, makesFolder: kind.isFolder }
+    if (value === null) return removal(path, options)
+    return replacement(path, JSON.stringify(value) + (kind.endsWithNewline ? "\n" : ""), 0o600, options)
   }
 
   #write(write: DiskWrite): void {
     // A workload's record is below /run, where other processes read it, and must not wait for the data disk.
     if (this.kind === WORKLOAD_RECORD) writeNow(write)
     else dataDisk.write(write)
-    this.#savedChanges = this.#changes
+    this.#noteSaved(this.#changes)
   }
 
-  #prepare(): void {
-    this.#timer.cancel()
-    this.files.damaged.moveAside(this.path)
-  }
-
-  #serialize(value: T): string {
-    return JSON.stringify(value) + (this.kind.endsWithNewline ? "\n" : "")
-  }
-
-  /** Writes the file like `save`, but logs a failure instead of throwing. */
-  trySave(value?: T | null): void {
+  async #writeInBackground(): Promise<JobResult> {
+    if (!this.isChanged || this.isClosed) return "done"
+    const changes = this.#changes
     try {
-      this.save(value, { isOptional: true })
+      await dataDisk.writeInBackground(this.#prepare(this.options.content!()))
+      this.#noteSaved(changes)
+      return "done"
     } catch (error) {
-      this.#logFailure(error)
+      this.#noteFailure(error)
+      return "again"
     }
   }
 
-  #logFailure(error: unknown): void {
-    this.files.log.warn("cannot save a state file", { path: this.path, why: messageOf(error) })
+  #noteSaved(changes: number): void {
+    this.#savedChanges = Math.max(this.#savedChanges, changes)
+    this.#failure = null
+    if (!this.isChanged) this.files.marked.delete(this)
   }
 
-  /** Marks the content as changed, so that the next `flush` writes it. */
-  changed(): void {
-    this.#changes++
-  }
-
-  /** Schedules a write in the background. Changes within `delayMs` are written together. A failure is retried. */
-  saveSoon(delayMs: number): void {
-    this.changed()
-    this.#timer.setUnlessPending(delayMs)
-  }
-
-  /** Writes the content if it has changed. A failure is logged, and the next call tries again. */
-  flush(): void {
-    if (this.isChanged && !this.isClosed) this.trySave()
-  }
-
-  /** Writes changed content in the background, and resolves to whether the file has the changes so far. */
-  async flushInBackground(): Promise<boolean> {
-    const changes = this.#changes
-    if (this.isChanged && !this.isClosed) await this.#writeInBackground().catch((error) => this.#logFailure(error))
-    return this.#savedChanges >= changes
-  }
-
-  async #writeInBackground(): Promise<void> {
-    const changes = this.#changes
-    const value = this.options.content!()
-    this.#prepare()
-    if (await this.#background.replace(value === null ? null : this.#serialize(value)))
-      this.#savedChanges = Math.max(this.#savedChanges, changes)
-  }
-
-  /** Writes the last changes. Only `save` writes afterwards. */
-  close(): void {
-    this.flush()
-    this.#background.cancel()
-    // An empty write waits for the one that is under way, so that the caller may remove the file.
-    dataDisk.write({ path: this.path, steps: [] })
-    this.#timer.close()
-  }
-
-  /** Call when what the file describes has ended: removes it with its damaged copies. Throws the system's error. */
-  remove(): void {
-    this.#background.cancel()
-    this.files.damaged.remove(this.path)
-    this.#write(removal(this.path, this.#writeOptions))
+  #noteFailure(error: unknown): void {
+    if (!this.#failure) this.files.log.warn("cannot save a state file", { path: this.path, why: messageOf(error) })
+    this.#failure = error
   }
 }
 

@@ -168,7 +168,7 @@ export class FormerAddresses {
   }
 
   saveSoon(): void {
-    this.#file.saveSoon(SAVE_DELAY_MS)
+    this.#file.changed(SAVE_DELAY_MS)
   }
 
   /** Writes the file now. Throws the system's error. */

@@ -166,7 +166,7 @@ export class Reservations {
     if (remove.length > 0) former.save()
     // Write the file first, or a daemon that is killed now would not know whose addresses it has reserved.
     else former.flush()
-    if (dataDisk.hasUnsaved) await dataDisk.saved()
+    if (dataDisk.unsavedPath) await dataDisk.commit()
     for (const { id } of add) this.#sent.set(id, null)
     if (list) this.#isUnsure = false
     const { refused, stored } = await contact.call(() => cluster.reserveAddresses({ nodeId, add, remove, list }))

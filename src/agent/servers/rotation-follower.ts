@@ -76,7 +76,7 @@ export class RotationFollower implements Component {
     if (clusterState.nodes.size === 0) return "done"
     for (;;) {
       // An earlier attempt may have left a new key unsaved.
-      await dataDisk.saved()
+      await dataDisk.commit()
       const { nodeId, certPem, recoveryEpoch } = identity
       const { authority, rotation } = await cluster.reportKey({ nodeId, key: keyHash(certPem), round: this.#round })
       this.#failure = null
@@ -144,7 +144,7 @@ export class RotationFollower implements Component {
   }
 
   async #useChanges(): Promise<void> {
-    await dataDisk.saved()
+    await dataDisk.commit()
     if (this.#areCredentialsUnused) await this.#deps.useCredentials()
     this.#areCredentialsUnused = false
   }

@@ -49,7 +49,7 @@ function world(count: number, saved: string[] | null = null, services = [web]) {
     hasServer: () => state.hasServer,
     openFile: (content) => ({
       load: () => saved,
-      saveSoon: () => void Object.assign(state, { saved: content() }),
+      changed: () => void Object.assign(state, { saved: content() }),
       close() {},
     }),
     canReceive: () => true,

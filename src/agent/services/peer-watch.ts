@@ -24,9 +24,11 @@ import { listOf } from "../../base/name-list.ts"
 const NAMED_MAX = 5
 /** Up to this many hosts are polled in the same turn while they all answer, and the turns between polls are skipped. */
 const ASKED_TOGETHER_MAX = 16
+/** With a delay, no answer or acknowledgement waits for the file. */
+const SAVE_DELAY_MS = 10
 
 type Capture = { canReceive(vtep: string): boolean; close(): void }
-type SilentHostsFile = Pick<StateFile<string[]>, "load" | "saveSoon" | "close">
+type SilentHostsFile = Pick<StateFile<string[]>, "load" | "changed" | "close">
 
 export interface PeerWatchOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "serviceTracker" | "clock" | "random"> {
@@ -159,7 +161,7 @@ export class PeerWatch implements Component {
     const ids = new Set(this.#peers.values().flatMap(({ isSilent, path }) => (isSilent ? [path.nodeId] : [])))
     if (Bun.deepEquals(ids, this.#silentIds)) return
     this.#silentIds = ids
-    this.#file.saveSoon(0)
+    this.#file.changed(SAVE_DELAY_MS)
   }
 
   #updatePeers(): void {

@@ -456,7 +456,7 @@ export class TunnelManager {
     this.#isReporting = true
     // Peers must not learn a key that a crash would lose.
     void this.#deps.stateFiles
-      .saved()
+      .commit()
       .then(() => cluster.updateTunnel({ id: identity.nodeId, facts }))
       .then(() => null, asOvlError)
       .then((refusal) => {

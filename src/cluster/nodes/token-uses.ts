@@ -21,8 +21,7 @@ type Uses = Record<string, string>
 /** Opens the file of the uses that are not stored yet. `content` returns what to write, or null to remove the file. */
 export type OpenUsesFile = (content: () => Uses | null) => {
   load(): Uses | null
-  trySave(): void
-  saveSoon(delayMs: number): void
+  changed(delayMs: number): void
   close(): void
 }
 
@@ -48,8 +47,7 @@ export class TokenUses {
     this.#warnWithoutLeader(token.id)
     if (!isDue(this.current(token), clock.now())) return
     this.#pending.set(token.id, timestamp(clock))
-    if (replication.status().leader === null) this.#file?.trySave()
-    else this.#file?.saveSoon(SAVE_DELAY_MS)
+    this.#file?.changed(replication.status().leader === null ? 0 : SAVE_DELAY_MS)
     this.#job.request()
   }
 
@@ -79,7 +77,7 @@ export class TokenUses {
       if (this.#job.isClosed || replication.status().leader === null) return "again"
       await transactions.run([TOKENS_LOCK], () => this.#decide(id, lastUsed))
       if (this.#pending.get(id) === lastUsed) this.#pending.delete(id)
-      this.#file?.saveSoon(SAVE_DELAY_MS)
+      this.#file?.changed(SAVE_DELAY_MS)
     }
     return "done"
   }

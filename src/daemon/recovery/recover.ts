@@ -50,9 +50,9 @@ export async function recoverAlone({
   try {
     // Other servers stop when they learn the new epoch, so it is on disk before this server uses it.
     if (epoch !== before) saveIdentity(dataDir, { ...identity, recoveryEpoch: epoch })
-    await dataDisk.saved()
+    await dataDisk.commit()
     if (epoch !== before) setEpoch(epoch)
-    await dataDisk.saved()
+    await dataDisk.commit()
     if (leader === null) await replication.recoverAlone()
   } catch (thrown) {
     if (epoch !== before) setEpoch(before)

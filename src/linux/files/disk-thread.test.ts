@@ -37,10 +37,10 @@ function hang(): () => void {
   return () => close(writer)
 }
 
-test("late writes keep their order, and `saved` waits for them", async () => {
+test("late writes keep their order, and `commit` waits for them", async () => {
   const release = hang()
   for (let count = 1; count <= 1_000; count++) disk.write(writing("file", `${count}`))
-  const saved = disk.saved()
+  const saved = disk.commit()
   const early = await Promise.race([saved, watchForAbsence(50).then(() => "waits")])
   const whileLate = { early, pending: disk.pendingContent(join(dir, "file")), responds: disk.responds(dir) }
   release()
@@ -49,24 +49,24 @@ test("late writes keep their order, and `saved` waits for them", async () => {
   expect(read("file")).toBe("1000")
 })
 
-test("a late write that fails makes `saved` reject, and is repeated before later files are written", async () => {
+test("a late write that fails makes `commit` reject, and is repeated before later files are written", async () => {
   const release = hang()
   disk.write(writing("missing/file", "kept"))
   disk.write({ ...writing("missing/file", "kept"), isOptional: true })
   disk.write(writing("later", "too"))
   release()
-  await expect(disk.saved()).rejects.toMatchObject({ code: "data_unusable" })
+  await expect(disk.commit()).rejects.toMatchObject({ code: "data_unusable" })
   expect(readdirSync(dir)).toEqual([])
   mkdirSync(join(dir, "missing"))
   await until(() => !disk.failure)
-  await disk.saved()
+  await disk.commit()
   expect(read("missing/file") + read("later")).toBe("kepttoo")
 })
 
-test("`saved` rejects if a late write fails while the daemon stops", async () => {
+test("`commit` rejects if a late write fails while the daemon stops", async () => {
   const release = hang()
   disk.write(writing("missing/file", ""))
-  const saved = disk.saved()
+  const saved = disk.commit()
   release()
   disk.close()
   await expect(saved).rejects.toThrow("ENOENT")
@@ -79,7 +79,7 @@ test("a failed write is not repeated over a newer one", async () => {
   newer.steps.unshift(["mkdirSync", join(dir, "missing")])
   disk.write(newer)
   release()
-  await disk.saved()
+  await disk.commit()
   disk.close()
   expect(read("missing/file")).toBe("new")
 })
@@ -88,5 +88,5 @@ test("the late failure of an optional write refuses nothing", async () => {
   const release = hang()
   disk.write({ ...writing("missing/file", ""), isOptional: true })
   release()
-  await expect(disk.saved()).resolves.toBeUndefined()
+  await expect(disk.commit()).resolves.toBeUndefined()
 })

@@ -2,8 +2,8 @@
  * Writes files on a thread of its own, in the order of the calls, so that a disk that hangs does not stop the event
  * loop. Bun's pool keeps no order, cannot be waited for, and has as few as two threads.
  *
- * A caller waits for its write, but only for a moment. A write that takes longer is late: it goes on while the caller
- * continues, and whatever tells others that the change is made must await `saved`.
+ * A caller of `write` waits for it, but only for a moment. A write that takes longer is late: it goes on while the
+ * caller continues. Whatever tells others that a change is made must await `commit`.
  */
 import * as fs from "node:fs"
 import { isDiskFull, OvlError } from "../../base/errors.ts"
@@ -29,9 +29,9 @@ export interface DiskWrite {
   steps: Step[]
   /** The step that cleans up after a failure. */
   undo?: Step
-  /** The file's whole new content, or null for its removal. Only such a write is awaited by `saved`, and retried. */
+  /** The file's whole new content, or null for its removal. Only such a write is awaited by `commit`, and retried. */
   content?: string | Uint8Array | null
-  /** If true, a late failure does not make `saved` reject, because the caller would have ignored the error. */
+  /** If true, a late failure does not make `commit` reject, because the caller would have ignored the error. */
   isOptional?: boolean
 }
 
@@ -52,6 +52,8 @@ export class DiskThread {
   #queue: Queued[] = []
   /** The late writes that have failed, by path, until the file is written. */
   readonly #failed = new Map<string, FailedWrite>()
+  /** The writes in the background that `commit` waits for, each with its path. */
+  readonly #due = new Map<Promise<unknown>, string>()
   #retry: Timer | undefined
   /** The thread stores its outcome as JSON after the first 4 bytes, and then its length in them. */
   readonly #shared = new SharedArrayBuffer(OUTCOME_MAX_BYTES)
@@ -119,22 +121,30 @@ export class DiskThread {
     return (this.#queue.findLast((each) => each.path === path) ?? this.#failed.get(path)?.write)?.content
   }
 
+  /** Makes `commit` wait for a write in the background, which may not have begun yet. `write` must not reject. */
+  addToCommit(path: string, write: Promise<unknown>): void {
+    this.#due.set(write, path)
+    void write.then(() => this.#due.delete(write))
+  }
+
   /** Resolves when the writes so far have ended, also by a failure. */
-  ended(): Promise<void> {
-    return this.writeInBackground(NO_WRITE)
+  async ended(): Promise<void> {
+    await Promise.all([...this.#due.keys(), this.writeInBackground(NO_WRITE)])
   }
 
-  /** Whether a file lacks its new content, because its write is late. */
-  get hasUnsaved(): boolean {
-    return this.#queue.some(({ isLate, content }) => isLate && content !== undefined)
+  /** The path of a file for which `commit` would wait. */
+  get unsavedPath(): string | undefined {
+    const late = this.#queue.find(({ isLate, content }) => isLate && content !== undefined)
+    return late?.path ?? this.#due.values().next().value
   }
 
-  /** Resolves when the late writes so far are on disk. Rejects if one has failed, or does not end. */
-  async saved(): Promise<void> {
-    if (this.hasUnsaved) {
-      const { path } = this.#queue.find(({ isLate }) => isLate)!
-      await withTimeout(this.ended(), SAVE_TIMEOUT_MS, () => notSaved(path))
-    }
+  /**
+   * Resolves when the late writes so far, and those of `addToCommit`, have ended. Rejects if a write does not end, or if
+   * a late write has failed.
+   */
+  async commit(): Promise<void> {
+    const path = this.unsavedPath
+    if (path) await withTimeout(this.ended(), SAVE_TIMEOUT_MS, () => notSaved(path))
     if (this.failure) throw saveFailed(this.failure)
   }
 

@@ -68,7 +68,7 @@ export class LabelOrigins {
   forget(containerId: string): void {
     this.#removed.add(containerId)
     if (this.#removed.size > REMOVED_KEPT) this.#removed.delete(this.#removed.values().next().value!)
-    if (this.#origins.delete(containerId)) this.#file.saveSoon(SAVE_DELAY_MS)
+    if (this.#origins.delete(containerId)) this.#file.changed(SAVE_DELAY_MS)
   }
 
   close(): void {
@@ -78,6 +78,6 @@ export class LabelOrigins {
   #set(origin: LabelOrigin): void {
     if (this.#removed.has(origin.containerId)) return
     this.#origins.set(origin.containerId, origin)
-    this.#file.saveSoon(SAVE_DELAY_MS)
+    this.#file.changed(SAVE_DELAY_MS)
   }
 }

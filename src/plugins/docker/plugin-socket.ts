@@ -78,7 +78,7 @@ export async function answer(request: Request, handler: PluginHandler, log: Log)
   try {
     const called = request.text().then(async (text) => {
       const result = await call(text === "" ? {} : parse(name, text))
-      await dataDisk.saved()
+      await dataDisk.commit()
       return result
     })
     const result = await withTimeout(called, CALL_TIMEOUT_MS, late)

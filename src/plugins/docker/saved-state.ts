@@ -157,7 +157,7 @@ export class SavedState {
    * disk.
    */
   save(): void {
-    this.#file.saveSoon(SAVE_DELAY_MS)
+    this.#file.changed(SAVE_DELAY_MS)
   }
 
   /** Writes unsaved changes. Later changes are not written. */
