@@ -123,14 +123,14 @@ export class UnreportedEndpoints {
     const known = ids.filter((id) => this.has(id))
     if (known.length === 0) return
     this.#deps.kept.drop(known.map((id) => ({ id })))
-    this.#file.trySave()
+    this.#file.changed()
   }
 
   /**
    * Saves the unreported endpoints to disk and starts to report them. Call when endpoints were added to `KeptRecords`.
    */
   keptMore(): void {
-    this.#file.trySave()
+    this.#file.changed()
     this.#reporting.request()
   }
 
@@ -141,7 +141,7 @@ export class UnreportedEndpoints {
   clusterStateSynced(): void {
     this.#isSynced = true
     if (this.#own().length > 0) this.#reporting.request()
-    else this.#file.trySave()
+    else this.#file.changed()
   }
 
   problems(): Problem[] {
@@ -196,10 +196,10 @@ export class UnreportedEndpoints {
       const unchanged = endpoints.filter((each) => this.#deps.kept.endpoints.get(each.id) === each)
       if (refusal === null) for (const { id } of unchanged) this.#deps.kept.settle(id)
       else if (unchanged.length === endpoints.length) this.#refused(endpoints, refusal)
-      this.#file.trySave()
+      this.#file.changed()
     }
     if (this.#own().length > 0) return "again"
-    this.#file.trySave()
+    this.#file.changed()
     return "done"
   }
 

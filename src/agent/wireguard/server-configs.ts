@@ -56,7 +56,7 @@ export class ServerConfigs implements Component {
 
   setSuspended(isSuspended: boolean): void {
     this.#isSuspended = isSuspended
-    this.#file.trySave()
+    this.#file.changed()
   }
 
   find(networkId: string): ServerConfig | undefined {
@@ -129,7 +129,7 @@ export class ServerConfigs implements Component {
     const kept = [...this.#entries].filter(([networkId]) => this.#deps.clusterState.networks.has(networkId))
     if (kept.length === this.#entries.size) return
     this.#entries = new Map(kept)
-    this.#file.trySave()
+    this.#file.changed()
   }
 
   #content(entries: ReadonlyMap<string, Entry>): Entry[] | null {

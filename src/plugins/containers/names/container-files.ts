@@ -36,7 +36,7 @@ export class ContainerFiles<Value> {
   set(key: string, value: Value): void {
     if (Bun.deepEquals(value, this.#values.get(key))) return
     this.#values.set(key, value)
-    this.#file(key).trySave(value)
+    this.#file(key).changed()
   }
 
   delete(key: string): void {
@@ -64,6 +64,7 @@ export class ContainerFiles<Value> {
   }
 
   #file(key: string): StateFile<Value> {
-    return this.stateFiles.open(this.kind, this.schema, { path: this.stateFiles.pathOf(this.kind, key) })
+    const path = this.stateFiles.pathOf(this.kind, key)
+    return this.stateFiles.open(this.kind, this.schema, { path, content: () => this.#values.get(key) ?? null })
   }
 }

@@ -29,7 +29,8 @@ export class OptionWarnings {
 
   constructor(options: OptionWarningsOptions) {
     this.#deps = options
-    this.#file = options.stateFiles.open(STATE_FILES.ignoredOptions, fileSchema)
+    const content = () => Object.fromEntries(this.#byEndpoint)
+    this.#file = options.stateFiles.open(STATE_FILES.ignoredOptions, fileSchema, { content })
     this.#byEndpoint = new Map(Object.entries(this.#file.load() ?? {}))
   }
 
@@ -39,7 +40,7 @@ export class OptionWarnings {
     this.#byEndpoint.set(endpointId, ignored.slice(0, OPTIONS_PER_ENDPOINT_MAX))
     for (const [id, options] of this.#byEndpoint)
       if (options.length === 0 || !this.#deps.clusterState.endpoints.has(id)) this.#byEndpoint.delete(id)
-    this.#file.trySave(Object.fromEntries(this.#byEndpoint))
+    this.#file.changed()
   }
 
   /** Sets or, with null, ends the warning for one option of a running container. Never throws. */
