@@ -178,7 +178,7 @@ export class DockerDriver {
     // Save Docker's data directory, from which its subnets are read at the next boot.
     state.dataRoot = this.#engine.DockerRootDir
     state.addressPools = this.#engine.DefaultAddressPools?.map(({ Base }) => Base) ?? []
-    state.save()
+    state.changed()
     node.hostRanges.mayHaveChanged()
   }
 

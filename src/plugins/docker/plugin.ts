@@ -155,7 +155,7 @@ class EngineConnection implements DockerPlugin {
     log.info("Podman answers on Docker's socket, and gets no networks there", { docker: this.#socket })
     this.#podmanFile = file
     // Save the state, because `ovl doctor` reads the socket's path from the state file.
-    state.save()
+    state.changed()
     // Forget the networks that version 0.2.0 took for Docker's although they were Podman's. Only Podman's networks have
     // the same ids as the cluster's.
     if (state.networks.entries().some(([engineId, id]) => engineId === id))

@@ -124,7 +124,7 @@ export class SavedState {
    * Returns the last addresses of containers that version 0.2 has saved, oldest first, and removes them from this file.
    */
   takeLeases(): Lease[] {
-    if (this.#leases.length > 0) this.save()
+    if (this.#leases.length > 0) this.changed()
     return this.#leases.splice(0)
   }
 
@@ -134,13 +134,13 @@ export class SavedState {
   setNetwork(dockerId: string, networkId: string): void {
     if (this.networks.get(dockerId) === networkId || this.removed.has(dockerId)) return
     this.networks.set(dockerId, networkId)
-    this.save()
+    this.changed()
   }
 
   setMovedContainers(ids: ReadonlySet<string>): void {
     if (ids.symmetricDifference(this.movedContainers).size === 0) return
     this.movedContainers = ids
-    this.save()
+    this.changed()
   }
 
   forgetNetwork(dockerId: string): void {
@@ -149,25 +149,17 @@ export class SavedState {
     this.networks.delete(dockerId)
     this.chosen.delete(dockerId)
     for (const [subnet, owner] of this.pools) if (owner === dockerId) this.pools.delete(subnet)
-    this.save()
+    this.changed()
   }
 
-  /**
-   * Schedules a write of the state file. Changes that follow each other are written together, as a write waits for the
-   * disk.
-   */
-  save(): void {
-    this.#file.changed(SAVE_DELAY_MS)
+  /** Marks the state as changed. With a delay of 0, the plugin answers Docker only after the write. */
+  changed(delayMs = SAVE_DELAY_MS): void {
+    this.#file.changed(delayMs)
   }
 
   /** Writes unsaved changes. Later changes are not written. */
   close(): void {
     this.#file.close()
-  }
-
-  /** Writes unsaved changes now. A failure is reported, and only matters at the next start. */
-  flush(): void {
-    this.#file.flush()
   }
 
   /** Deletes the state file. Throws the system's error. */

@@ -1,4 +1,5 @@
 /** Repairs stopped containers that Docker would not start again by itself, and reports those that stay stopped. */
+import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { asOvlError, messageOf, nullIfNotFound } from "../../base/errors.ts"
 import {
   type DockerContainer,
@@ -103,8 +104,8 @@ export class StoppedContainers {
     const attachment = NetworkSettings.Networks[network]
     if (State.Running || !attachment) return
     state.reconnection = { container: id, network, networkId, settings: { ...attachment, NetworkID: "" } }
-    state.save()
-    state.flush()
+    state.changed(0)
+    await dataDisk.commit()
     await api.disconnect(network, id)
     await this.#finishReconnection()
   }
@@ -125,7 +126,7 @@ export class StoppedContainers {
         this.#warn(container)(error)
       })
     state.reconnection = null
-    state.save()
+    state.changed()
   }
 
   /**

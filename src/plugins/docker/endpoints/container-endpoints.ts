@@ -132,9 +132,9 @@ export class ContainerEndpoints {
     const { id, ifname } = endpoint
     const copiedMac = requested === endpoint.mac ? undefined : requested
     state.bindings.set(dockerEndpoint, { id, dockerNetwork, sandbox: null, ifname, copiedMac })
-    state.save()
+    state.changed()
     // The next daemon must replace the MAC if this one is killed first, and cannot learn the MAC from Docker's calls.
-    if (copiedMac) state.flush()
+    if (copiedMac) state.changed(0)
     return endpoint
   }
 
@@ -154,7 +154,7 @@ export class ContainerEndpoints {
     this.#setSandbox(dockerEndpoint, sandbox)
     this.#c.dataplane.containerPorts.requireClosed(this.inSandbox(sandbox))
     // The next daemon must find a closed container, even if this one is killed before the record has its namespace.
-    if (network?.closedEgress) this.#c.state.flush()
+    if (network?.closedEgress) this.#c.state.changed(0)
     if (network?.closed || network?.closedEgress) this.resolvers.joinedClosedNetwork(sandbox, endpoint.id)
     this.#announcements.joined(endpoint)
     void this.records.record(dockerEndpoint, null)
@@ -171,7 +171,7 @@ export class ContainerEndpoints {
     this.sandboxes.unreachable.clear("Docker")
     this.resolvers.outside.engineStarted()
     for (const binding of state.bindings.values()) binding.isOfEarlierEngine = true
-    if (state.bindings.size > 0) state.save()
+    if (state.bindings.size > 0) state.changed()
   }
 
   /**
@@ -317,7 +317,7 @@ export class ContainerEndpoints {
     if (!binding) return
     binding.sandbox = sandbox
     if (sandbox === null) delete binding.isOfEarlierEngine
-    this.#c.state.save()
+    this.#c.state.changed()
     this.resolvers.update()
     this.#announceSandboxes()
   }

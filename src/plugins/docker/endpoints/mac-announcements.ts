@@ -32,7 +32,7 @@ export class MacAnnouncements {
     const { changedMacs } = state
     changedMacs.add(`${endpoint.networkId}/${endpoint.ip}`)
     if (changedMacs.size > REMEMBERED_ADDRESSES_MAX) changedMacs.delete(changedMacs.values().next().value!)
-    state.save()
+    state.changed()
   }
 }
 

@@ -83,10 +83,9 @@ export class NetworkAdoption {
     checkEgressClash(spec, typed, node.clusterState.nodes.values())
     if (chosen.length > offered.length) await node.hostRanges.refresh()
     if (chosen.length > 0) state.chosen.set(dockerId, chosen)
-    state.save()
     // Write the file now: Docker keeps the network from here on, and cannot tell a restarted daemon who chose its
     // subnets.
-    state.flush()
+    state.changed(0)
     this.#requested.add(dockerId)
   }
 
@@ -115,7 +114,7 @@ export class NetworkAdoption {
     const typed = requestedSubnets(this.#c.engineProcess.pathOf(state.dataRoot), Id)
     const chosen = guessed.filter(({ subnet }) => !typed.includes(subnet))
     state.chosen.set(Id, chosen)
-    state.save()
+    state.changed()
   }
 
   async #checkCluster(spec: NetworkSpec): Promise<void> {

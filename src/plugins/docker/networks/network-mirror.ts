@@ -269,7 +269,7 @@ export class NetworkMirror {
     const subnets = [...shown, ...this.adoption.chosenFor(Id)]
     for (const subnet of subnets.filter((each) => !pools.has(each))) {
       pools.set(subnet, Id)
-      this.#c.state.save()
+      this.#c.state.changed()
     }
     return subnets.every((subnet) => pools.get(subnet) === Id)
   }
