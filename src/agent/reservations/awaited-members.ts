@@ -47,7 +47,7 @@ export class AwaitedMembers {
   }
 
   #setService(entry: FormerAddress, service: string | undefined): void {
-    if (entry.service !== service) this.deps.former.saveSoon()
+    if (entry.service !== service) this.deps.former.changed()
     entry.service = service
   }
 }

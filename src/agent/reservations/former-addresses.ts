@@ -130,7 +130,7 @@ export class FormerAddresses {
       manager !== null || addresses.length > 0 || (mac !== undefined && mac !== given.mac)
     const entry = { service: own?.service, workload: own?.workload, ...given, reservation }
     this.#entries = [...this.#entries.filter((each) => each !== own && isOfUse(each)), entry]
-    this.#changed()
+    this.#entriesChanged()
     return entry
   }
 
@@ -144,7 +144,7 @@ export class FormerAddresses {
   update(entry: FormerAddress, fields: Partial<FormerAddress>): void {
     if (Bun.deepMatch(fields, entry) && fields.addresses === undefined) return
     Object.assign(entry, fields)
-    this.#changed()
+    this.#entriesChanged()
   }
 
   /**
@@ -154,7 +154,7 @@ export class FormerAddresses {
   orphan(isMeant: (entry: FormerAddress) => boolean): void {
     const meant = this.#entries.filter((each) => each.manager !== null && isMeant(each))
     for (const entry of meant) entry.manager = null
-    if (meant.length > 0) this.#changed()
+    if (meant.length > 0) this.#entriesChanged()
   }
 
   /**
@@ -164,10 +164,11 @@ export class FormerAddresses {
   forget(isMeant: (entry: FormerAddress) => boolean): void {
     if (!this.#entries.some(isMeant)) return
     this.#entries = this.#entries.filter((each) => !isMeant(each))
-    this.#changed()
+    this.#entriesChanged()
   }
 
-  saveSoon(): void {
+  /** Call after a change of an entry's fields. */
+  changed(): void {
     this.#file.changed(SAVE_DELAY_MS)
   }
 
@@ -176,23 +177,23 @@ export class FormerAddresses {
     this.#file.save()
   }
 
-  /** Writes changes that are waiting. A failure is logged. */
-  flush(): void {
-    this.#file.flush()
+  /** Makes `dataDisk.commit` wait for the changes that are not written yet. */
+  addToCommit(): void {
+    if (this.#file.isChanged) this.#file.changed()
   }
 
   close(): void {
     this.#file.close()
   }
 
-  #changed(): void {
+  #entriesChanged(): void {
     const isInUse = this.usage()
     const unused = this.#entries.filter((each) => !isInUse(each))
     const unmanaged = unused.filter(({ manager }) => manager === null)
     const excess = Math.max(this.#entries.length - ENTRIES_MAX, unmanaged.length - UNMANAGED_MAX, 0)
     const dropped = new Set([...unmanaged, ...unused.filter(({ manager }) => manager !== null)].slice(0, excess))
     this.#entries = this.#entries.filter((each) => !dropped.has(each))
-    this.saveSoon()
+    this.changed()
     this.onChange()
   }
 }

@@ -6,6 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { Params } from "../../cluster/rpc/methods.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { ClusterState, type Change } from "../../model/cluster-state.ts"
 import { endpointRecord, NODE_1, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
@@ -50,6 +51,7 @@ function world() {
   former.remember({ ...STOPPED, containerId: "1", name: "web", manager: "docker", fixed: false, restarts: false })
   const pass = async (ms = 1_000) => {
     clock.advance(ms)
+    await dataDisk.commit()
     await new Promise(setImmediate)
   }
   const sync = async () => {

@@ -165,7 +165,7 @@ export class Reservations {
     if (add.length + remove.length === 0 && !list) return false
     if (remove.length > 0) former.save()
     // Write the file first, or a daemon that is killed now would not know whose addresses it has reserved.
-    else former.flush()
+    else former.addToCommit()
     if (dataDisk.unsavedPath) await dataDisk.commit()
     for (const { id } of add) this.#sent.set(id, null)
     if (list) this.#isUnsure = false
@@ -175,7 +175,7 @@ export class Reservations {
     if (former.isDamaged) this.#sparesUnknown ||= unknown.length > 0
     else for (const id of unknown) this.#sent.set(id, null)
     for (const claim of add) this.#answered(claim, !refused.includes(claim.id))
-    if (add.length > 0) former.saveSoon()
+    if (add.length > 0) former.changed()
     return true
   }
 
@@ -201,7 +201,7 @@ export class Reservations {
     const claims = new Map<string, Claim>()
     for (const entry of former.all) {
       const isWanted = entry.manager !== null || entry.service !== undefined || isInUse(entry)
-      if (!isWanted && entry.reservation) former.saveSoon()
+      if (!isWanted && entry.reservation) former.changed()
       entry.reservation = isWanted ? (entry.reservation ?? this.#newReservation(false)) : null
       if (!entry.reservation) continue
       const { networkId, name, fixed, service, reservation } = entry
