@@ -21,14 +21,10 @@ export class UserRules implements Component {
   /** The fingerprints of the chain's rules at the last reading, or from the file before the first one. */
   readonly #present = { 4: new Set<string>(), 6: new Set<string>() }
   readonly #lost = { 4: new Set<string>(), 6: new Set<string>() }
-  /** True if the file existed after the last write. Its removal since then accepts the rules as they are. */
-  #isSaved: boolean
 
   constructor(private readonly stateFiles: StateFiles) {
     this.#file = stateFiles.open(STATE_FILES.userRules, savedSchema, { content: () => this.#content() })
-    const saved = this.#file.load()
-    for (const { family, rules } of saved ?? []) this.#present[family] = new Set(rules)
-    this.#isSaved = saved !== null
+    for (const { family, rules } of this.#file.load() ?? []) this.#present[family] = new Set(rules)
   }
 
   /** Rules that go while ovl's own stay in place were deleted on purpose, and are not missed. */
@@ -36,13 +32,12 @@ export class UserRules implements Component {
     this.#acceptIfRemoved()
     const before = this.#present[family]
     const found = new Set(fingerprints)
-    if (before.symmetricDifference(found).size > 0) this.#file.changed()
     const vanished = wasReloaded ? [...before.difference(found)] : []
     if (vanished.length > 0)
       this.stateFiles.log.warn(`rules in ${USER_CHAIN} have vanished`, { family, count: vanished.length })
     this.#lost[family] = new Set([...vanished, ...this.#lost[family].difference(found)].slice(0, LOST_MAX))
     this.#present[family] = found
-    this.#save()
+    if (before.symmetricDifference(found).size > 0) this.#file.changed()
   }
 
   problems(): Problem[] {
@@ -55,17 +50,11 @@ export class UserRules implements Component {
     )
   }
 
+  /** The administrator accepts the rules as they are by removing the file. */
   #acceptIfRemoved(): void {
-    if (!this.#isSaved || existsSync(this.#file.path)) return
+    if (this.#file.isChanged || this.#content() === null || existsSync(this.#file.path)) return
     for (const family of FAMILIES) this.#lost[family].clear()
     this.#file.changed()
-    this.#save()
-  }
-
-  /** Writes the changes, including those whose write has failed before. */
-  #save(): void {
-    this.#file.flush()
-    this.#isSaved = existsSync(this.#file.path)
   }
 
   /** The file also has the lost rules, so that the next daemon misses them too. */
