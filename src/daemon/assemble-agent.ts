@@ -103,10 +103,6 @@ export function assembleAgent(options: AgentOptions, components = new Components
       const restricts = restrictions.follow(batch)
       if (source === "cluster") acknowledgeBatch(agent, batch, { restricts })
     },
-    saveEffects: () => {
-      const { taken, lostAttachments, secureContainers } = agent.endpoints
-      for (const part of [agent.kernel.ownRoutes, taken, lostAttachments, secureContainers]) part.requireSaved()
-    },
     pendingWork: () => agent.kernel.dataplane.settled(),
     isCreating: (id) => agent.endpoints.manager.isCreating(id),
     alsoNeeded: () => agent.endpoints.reservations.networks(),

@@ -25,8 +25,6 @@ interface Dependencies
     Pick<LostRecordsOptions, "isCreating"> {
   options: Pick<AgentOptions, "identity" | "history" | "flushStore">
   stateFiles: StateFiles
-  /** Repeats the failed writes of files that record what a change of the cluster state has caused. Throws the system's error. */
-  saveEffects(): void
 }
 
 export type StateParts = ReturnType<typeof assembleClusterState>
@@ -37,7 +35,7 @@ export type StateParts = ReturnType<typeof assembleClusterState>
  */
 export function assembleClusterState(
   context: Omit<AgentContext, "clusterState" | "serviceTracker">,
-  { options, stateFiles, onBatch, pendingWork, alsoNeeded, isCreating, saveEffects }: Dependencies,
+  { options, stateFiles, onBatch, pendingWork, alsoNeeded, isCreating }: Dependencies,
 ) {
   const { nodeId, cluster, clock } = context
   const { identity, history } = options
@@ -45,13 +43,7 @@ export function assembleClusterState(
   // Only a client, or a server on etcd, can have a cluster state that is ahead of the store. On other servers the
   // cluster state goes back together with the embedded store.
   const mayBeAhead = isClient || history !== null
-  const stateToSave = () => {
-    pendingRemovals.requireSaved()
-    lossReporter.requireSaved()
-    saveEffects()
-    return replica.snapshot()
-  }
-  const cache = mayBeAhead ? new ClusterStateCache({ ...context, stateFiles }, stateToSave) : null
+  const cache = mayBeAhead ? new ClusterStateCache({ ...context, stateFiles }, () => replica.snapshot()) : null
   const pendingRemovals: PendingRemovals = new PendingRemovals({ ...context, stateFiles, cache })
   const contact = new LeaderContact(clock, (): boolean => replica.following)
   const withdraw = (ids: string[]) => pendingRemovals.add(ids)
@@ -113,12 +105,12 @@ export function assembleClusterState(
     lossReporter,
     restore,
     unsaved: new UnsavedChanges(stateFiles.dataDir, cache),
-    save: async () => cache?.flush(),
+    save: async () => cache?.commit(),
     /**
      * Resolves when no start without a leader can go back to a cluster state before the present one, or when
      * `keepsRemovedAccess` of the cache is set. Never rejects.
      */
-    saveRestriction: () => cache?.saveOrDelete() ?? options.flushStore?.(),
+    saveRestriction: () => cache?.commit({ restricts: true }) ?? options.flushStore?.(),
     catchUp: () => catchUp({ cluster, replica, contact, clock }),
   }
 }

@@ -5,17 +5,16 @@
 import { createHash, type Hash } from "node:crypto"
 import { statSync } from "node:fs"
 import * as z from "zod"
-import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
+import { Job } from "../../base/job.ts"
 import { parseJson } from "../../base/json.ts"
-import { runBlocking, runInBackground, type Steps } from "../../base/steps.ts"
+import { runInBackground, type Steps } from "../../base/steps.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { endOfSlice } from "../../linux/runtime/slices.ts"
 import type { Change } from "../../model/cluster-state.ts"
 import { logPositionSchema } from "../../model/store/log-position.ts"
 import type { AgentContext } from "../components.ts"
-import { replacement } from "../host/atomic-files.ts"
-import { BackgroundFile } from "../host/background-file.ts"
+import { removal, replacement } from "../host/atomic-files.ts"
 import { statsOf } from "../host/damaged-files.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { readRegularFile, type StateFiles } from "../host/state-file.ts"
@@ -50,28 +49,25 @@ export interface ClusterStateCacheOptions extends Pick<AgentContext, "nodeId" | 
 export class ClusterStateCache {
   readonly #options: ClusterStateCacheOptions
   readonly #path: string
-  readonly #file: BackgroundFile
   readonly #read: () => ClusterStateSnapshot | null
-  readonly #timer: Timer
+  readonly #writing: Job<void>
   #pauseMs = CLUSTER_STATE_CACHE_PAUSE_MS
-  #writing: Promise<void> | null = null
   /** Whether the cluster state has changed since the last write. */
   #stale = false
   /** Whether a change since the last write restricts access. */
   #lacksRestriction = false
   /** Whether the file lacks a change that restricts access, and could be neither written nor deleted. */
   #keepsRemovedAccess = false
-  /** The listeners of `afterNextWrite` that no running write has taken. */
+  /** The listeners of `changed` that no running write has taken. */
   readonly #listeners: (() => void)[] = []
   /** The error of the last write, or null if it succeeded. */
   #failure: unknown = null
 
-  /** `read` returns the cluster state to write. If it throws, the write has failed. */
+  /** `read` returns the cluster state to write. */
   constructor(options: ClusterStateCacheOptions, read: () => ClusterStateSnapshot | null) {
     this.#options = options
     this.#path = options.stateFiles.pathOf(STATE_FILES.clusterState)
-    this.#file = new BackgroundFile(this.#path)
-    this.#timer = new Timer(options.clock, () => this.#startWrite())
+    this.#writing = new Job(() => this.#write(), { retry: { clock: options.clock, ms: CLUSTER_STATE_CACHE_PAUSE_MS } })
     this.#read = read
   }
 
@@ -98,62 +94,37 @@ export class ClusterStateCache {
     return known
   }
 
-  /** Schedules a write of the file. Further changes until then go into the same write. */
-  changed(): void {
+  /**
+   * Schedules a write of the file. Further changes until then go into the same write. `onSaved` is called once the file
+   * has the changes so far, or is deleted.
+   */
+  changed(onSaved?: () => void): void {
     this.#stale = true
-    if (!this.#writing) this.#timer.setUnlessPending(this.#pauseMs)
-  }
-
-  /** Schedules a write like `changed`, and calls `listener` once the file has the changes so far, or is deleted. */
-  afterNextWrite(listener: () => void): void {
-    this.#listeners.push(listener)
-    this.changed()
-  }
-
-  /** Resolves when the changes so far are on disk, or writing them has failed. Calls at the same time share a write. */
-  async flush(): Promise<void> {
-    // First wait for a write in progress, which may have an older cluster state.
-    await this.#writing
-    if (this.#stale && !this.#timer.isClosed) this.#startWrite()
-    await this.#writing
-  }
-
-  /** Writes the changes so far like `flush`, but rejects with the system's error if the write fails. */
-  async save(): Promise<void> {
-    await this.flush()
-    if (this.#failure !== null) throw this.#failure
+    if (onSaved) this.#listeners.push(onSaved)
+    this.#writing.request(this.#pauseMs)
   }
 
   /**
-   * Writes the changes so far like `flush`, and deletes the file if that fails. Call it after a change that restricts
-   * access: a boot must then wait for a server rather than use the earlier state. Never rejects.
+   * Resolves when the changes so far are on disk, or writing them has failed. Calls at the same time share a write.
+   * Set `restricts` after a change that restricts access. A failed write then deletes the file, because a boot must wait
+   * for a server rather than use the earlier state. Never rejects.
    */
-  saveOrDelete(): Promise<void> {
-    this.#lacksRestriction = true
-    return this.flush()
+  async commit({ restricts = false } = {}): Promise<void> {
+    this.#lacksRestriction ||= restricts
+    await (this.#writing.isClosed ? this.#writing.pending : this.#writing.run())
   }
 
-  /** Writes pending changes synchronously, and resolves when a background write has ended too. No write follows. */
-  async close(): Promise<void> {
-    this.#timer.close()
-    try {
-      const file = this.#stale ? runBlocking(this.#serialise()) : null
-      if (file !== null) {
-        this.#file.cancel()
-        dataDisk.write(replacement(this.#path, file, 0o600))
-      }
-    } catch (error) {
-      this.#logFailure(error)
-    }
-    await this.#writing
+  /** Writes the changes so far like `commit`, but rejects with the system's error if the write fails. */
+  async save(): Promise<void> {
+    await this.commit()
+    if (this.#failure !== null) throw this.#failure
   }
 
-  #startWrite(): void {
-    this.#timer.cancel()
-    this.#writing ??= this.#write().then(() => {
-      this.#writing = null
-      if (this.#stale) this.changed()
-    })
+  /** Writes the last changes. No write follows. */
+  close(): Promise<void> {
+    const written = this.commit()
+    this.#writing.close()
+    return written
   }
 
   /**
@@ -161,32 +132,32 @@ export class ClusterStateCache {
    * CLUSTER_STATE_CACHE_PAUSE_FACTOR limits its share of the time.
    */
   async #write(): Promise<void> {
+    if (!this.#stale) return
     const lackedRestriction = this.#lacksRestriction || this.#keepsRemovedAccess
     const listeners = this.#listeners.splice(0)
     this.#stale = false
     this.#lacksRestriction = false
     try {
       const file = await runInBackground(this.#serialise())
-      const hasCloseWritten = this.#timer.isClosed && this.#stale
-      if (file !== null && !hasCloseWritten) await this.#file.replace(file)
+      await this.#options.stateFiles.commitBeforeClusterState()
+      if (file !== null) await dataDisk.writeInBackground(replacement(this.#path, file, 0o600))
       this.#failure = null
       this.#keepsRemovedAccess = false
     } catch (error) {
-      this.#stale = true
+      this.changed()
       this.#logFailure(error)
       const isDeleted = lackedRestriction && (await this.#delete())
       this.#keepsRemovedAccess = lackedRestriction && !isDeleted
       if (!isDeleted) this.#listeners.push(...listeners.splice(0))
     }
-    // After `close`, this write may have been cancelled.
-    if (!this.#timer.isClosed) for (const listener of listeners) listener()
+    for (const listener of listeners) listener()
   }
 
   /** Resolves to true if the file is gone. */
   async #delete(): Promise<boolean> {
     const { log } = this.#options
     try {
-      await this.#file.remove()
+      await dataDisk.writeInBackground(removal(this.#path))
       log.warn("deleted the outdated copy of the cluster state; a boot needs a server until it is saved again")
       return true
     } catch (error) {

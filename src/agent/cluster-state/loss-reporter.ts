@@ -144,7 +144,7 @@ export class LossReporter implements Component {
 
   #record(loss: Loss): void {
     this.#loss = loss
-    this.#save()
+    this.#file.changed()
     this.#reporting.request()
   }
 
@@ -152,7 +152,7 @@ export class LossReporter implements Component {
   forget(): void {
     if (this.#loss === null) return
     this.#loss = null
-    this.#save()
+    this.#file.changed()
   }
 
   clusterStateSynced(): void {
@@ -167,18 +167,8 @@ export class LossReporter implements Component {
     return [lostChangesProblem({ time, reports: [report] }, isEtcd)]
   }
 
-  /** Repeats a failed write of the file. Throws the system's error. */
-  requireSaved(): void {
-    this.#file.requireSaved()
-  }
-
   close(): void {
     this.#reporting.close()
-  }
-
-  #save(): void {
-    this.#file.changed()
-    this.#file.flush()
   }
 
   async #report(): Promise<JobResult> {
@@ -213,7 +203,7 @@ export class LossReporter implements Component {
       const outcomes = [await this.#secureNetwork(network), await this.#closeNetwork(network)]
       loss.differences = [...outcomes.filter((each) => each !== null), ...loss.differences].slice(0, DIFFERENCES_MAX)
       loss.closed = loss.closed.filter((each) => each !== network)
-      this.#save()
+      this.#file.changed()
     }
     // Reload the cluster state: it still has the closed networks and rules that `begin` put into the snapshot, even if
     // the cluster has refused them.
@@ -227,7 +217,7 @@ export class LossReporter implements Component {
       const outcome = refusal ? `could not get its --publish-from back (${refusal})` : "has its --publish-from again"
       loss.differences = [`service ${name} ${outcome}`, ...loss.differences].slice(0, DIFFERENCES_MAX)
       loss.limited = loss.limited.filter((each) => each.id !== id)
-      this.#save()
+      this.#file.changed()
     }
   }
 

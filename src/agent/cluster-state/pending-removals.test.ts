@@ -60,9 +60,9 @@ test("an endpoint of unknown outcome is removed at once, and again when no serve
 /** Gives `removals` a cache whose writes the test ends. */
 function useCache() {
   const cache = { listeners: [] as (() => void)[], forcedWrites: 0 }
-  const afterNextWrite = (listener: () => void) => void cache.listeners.push(listener)
-  const saveOrDelete = async () => void cache.forcedWrites++
-  removals = new PendingRemovals({ ...options, cache: { afterNextWrite, saveOrDelete } })
+  const changed = (onSaved: () => void) => void cache.listeners.push(onSaved)
+  const commit = async () => void cache.forcedWrites++
+  removals = new PendingRemovals({ ...options, cache: { changed, commit } })
   return cache
 }
 const idsOnDisk = (): string[] => JSON.parse(readFileSync(join(dir, "withdrawn.json"), "utf8")).ids

@@ -34,7 +34,7 @@ export interface PendingRemovalsOptions extends Pick<AgentContext, "clusterId" |
   stateFiles: StateFiles
   cluster: Pick<Cluster, "removeEndpoints">
   /** The node's `ClusterStateCache`, or null on a server that starts from its own store. */
-  cache: { afterNextWrite(listener: () => void): void; saveOrDelete(): Promise<void> } | null
+  cache: { changed(onSaved: () => void): void; commit(options: { restricts: true }): Promise<void> } | null
 }
 
 export class PendingRemovals {
@@ -98,14 +98,6 @@ export class PendingRemovals {
     this.#sending.request(REMOVALS_RETRY_MS)
   }
 
-  /**
-   * Repeats a write that the disk has refused, and throws the system's error if it fails again. Call it before the
-   * cluster state is saved: a boot with that state alone would never learn that the cluster still has the endpoints.
-   */
-  requireSaved(): void {
-    this.#file.requireSaved()
-  }
-
   /** Removes all pending endpoints from the cluster. Never throws; failures are retried. */
   send(): Promise<unknown> {
     // Share a running attempt: an attach waits for this, and has no time for two calls that no server answers.
@@ -131,13 +123,13 @@ export class PendingRemovals {
     const { cache } = this.#options
     if (!cache) return
     for (const id of ids) this.#unsaved.add(id)
-    cache.afterNextWrite(() => {
+    cache.changed(() => {
       for (const id of ids) this.#unsaved.delete(id)
       this.#file.changed(SAVE_DELAY_MS)
     })
     this.#file.changed(SAVE_DELAY_MS)
-    if (this.#unsaved.size > PENDING_REMOVALS_MAX) return cache.saveOrDelete()
-    await this.#file.commit().catch(() => cache.saveOrDelete())
+    if (this.#unsaved.size > PENDING_REMOVALS_MAX) return cache.commit({ restricts: true })
+    await this.#file.commit().catch(() => cache.commit({ restricts: true }))
   }
 
   /**
@@ -150,16 +142,16 @@ export class PendingRemovals {
     for (const { id, netns } of endpoints) {
       if (!netns) continue
       this.#ended.set(netns, id)
-      cache.afterNextWrite(() => {
+      cache.changed(() => {
         if (this.#ended.get(netns) === id) this.#ended.delete(netns)
       })
     }
-    if (this.#ended.size > PENDING_REMOVALS_MAX) void cache.saveOrDelete()
+    if (this.#ended.size > PENDING_REMOVALS_MAX) void cache.commit({ restricts: true })
   }
 
   /** Resolves when no restart can put an ended endpoint into a new namespace at `netns`. Never rejects. */
   async forgetPredecessors(netns: string | null): Promise<void> {
-    if (netns && this.#ended.has(netns)) await this.#options.cache?.saveOrDelete()
+    if (netns && this.#ended.has(netns)) await this.#options.cache?.commit({ restricts: true })
   }
 
   close(): void {

@@ -93,7 +93,7 @@ export class LostAttachments {
     const isOn = (loss: Loss) => loss.network.tenant === tenantOf(workload) && isNamed(loss.network, network)
     if (!this.#drop((loss) => isOn(loss) && isOfWorkload(loss.endpoint, workload.name))) return false
     try {
-      this.requireSaved()
+      this.#file.save()
     } catch (error) {
       throw dataDirError(this.#deps.stateFiles.dataDir, error)
     }
@@ -104,11 +104,6 @@ export class LostAttachments {
   forgetRemovedNetworks(): void {
     this.#losses = this.#losses.filter((loss) => !this.#hasEnded(loss))
     this.#file.save()
-  }
-
-  /** Repeats a failed write of the file. Throws the system's error. */
-  requireSaved(): void {
-    this.#file.requireSaved()
   }
 
   problems(): Problem[] {
@@ -151,7 +146,6 @@ export class LostAttachments {
     const before = this.#losses.length
     this.#losses = this.#losses.filter((loss) => !isMeant(loss))
     if (this.#losses.length < before) this.#file.changed()
-    this.#file.flush()
     return this.#losses.length < before
   }
 }

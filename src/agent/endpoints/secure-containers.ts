@@ -72,7 +72,6 @@ export class SecureContainers {
       if (type === "network" && value?.wasUnencrypted)
         for (const endpoint of clusterState.indexOfNode(nodeId).byNetwork.get(id)) this.#follow(endpoint)
     }
-    this.#file.flush()
   }
 
   /**
@@ -89,7 +88,7 @@ export class SecureContainers {
 
   #saveForCommand(): void {
     try {
-      this.requireSaved()
+      if (this.#file.isChanged) this.#file.save()
     } catch (error) {
       throw dataDirError(this.#deps.stateFiles.dataDir, error)
     }
@@ -101,7 +100,6 @@ export class SecureContainers {
     if (!mark) return
     if (!mark.refused) this.#file.changed()
     mark.refused = true
-    this.#file.flush()
     throw refusal(mark, network)
   }
 
@@ -135,14 +133,10 @@ export class SecureContainers {
    * selects none.
    */
   forget(isMeant: (mark: SecureMark) => boolean): boolean {
-    const hasRemoved = this.#remove(isMeant)
-    this.#file.flush()
-    return hasRemoved
-  }
-
-  /** Repeats a failed write of the file. Throws the system's error. */
-  requireSaved(): void {
-    this.#file.requireSaved()
+    if (!this.#marks.some(isMeant)) return false
+    this.#marks = this.#marks.filter((each) => !isMeant(each))
+    this.#file.changed()
+    return true
   }
 
   problems(): Problem[] {
@@ -162,7 +156,7 @@ export class SecureContainers {
     if (!network || attachment.kind !== "container" || !attachment.owner.id) return
     const { owner } = attachment
     const isSame = (each: SecureMark) => isOn(each, qualifiedName(network)) && isOf(each, owner, [])
-    if (!network.secure) this.#remove(isSame)
+    if (!network.secure) this.forget(isSame)
     else this.#mark(network, owner, this.#marks.find(isSame)?.workload ?? endpoint.workload)
   }
 
@@ -170,20 +164,13 @@ export class SecureContainers {
     const isSame = (each: SecureMark) => isOn(each, qualifiedName(network)) && isOf(each, owner, [workload])
     const mark = { network: qualifiedName(network), program: owner.program, id: owner.id, workload, refused: false }
     if (Bun.deepEquals(this.#marks.filter(isSame), [mark])) return
-    this.#remove(isSame)
+    this.forget(isSame)
     this.#marks.push(mark)
     this.#file.changed()
     if (this.#marks.length <= MARKS_MAX) return
     const running = new Set(this.#deps.clusterState.endpointsOfNode(this.#deps.nodeId).map((each) => each.owner?.id))
     const oldest = this.#marks.find((each) => each !== mark && !running.has(each.id))
-    this.#remove((each) => each === oldest)
-  }
-
-  #remove(isMeant: (mark: SecureMark) => boolean): boolean {
-    if (!this.#marks.some(isMeant)) return false
-    this.#marks = this.#marks.filter((each) => !isMeant(each))
-    this.#file.changed()
-    return true
+    this.forget((each) => each === oldest)
   }
 }
 

@@ -155,11 +155,6 @@ export class TakenEndpoints {
     })
   }
 
-  /** Repeats a failed write of the file. Throws the system's error. */
-  requireSaved(): void {
-    this.#file.requireSaved()
-  }
-
   close(): void {
     this.#acknowledging.close()
   }
@@ -237,7 +232,6 @@ export class TakenEndpoints {
     if (!this.#losses.some(isMeant)) return
     this.#losses = this.#losses.filter((each) => !isMeant(each))
     this.#file.changed()
-    this.#file.flush()
   }
 }
 

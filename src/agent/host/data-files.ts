@@ -20,6 +20,11 @@ export interface StateFileKind extends DataFile {
   safeSide: string
   /** What the operator should do before removing the damaged copy of the file. */
   remedy?: string
+  /**
+   * Set if the file records what a change of the cluster state has caused. A node that boots with the changed state would
+   * not see that change again, so the cluster state is not saved while this file lacks a change.
+   */
+  precedesClusterState?: true
   /** Set if the entry is a folder of state files. */
   isFolder?: true
   /** Set if the entries of the file's lists are independent: a bad entry is dropped, and the others are used. */
@@ -45,6 +50,7 @@ export const STATE_FILES = {
     lost: "removals of endpoints that no server knew yet, or that were not saved yet",
     safeSide: "these endpoints keep their addresses, and come back if their namespace still exists",
     remedy: "detach what `ovl endpoint ls` should not list",
+    precedesClusterState: true,
     hasEntries: true,
     endsWithNewline: true,
   },
@@ -54,6 +60,7 @@ export const STATE_FILES = {
     lost: "endpoints that no server knew yet",
     safeSide: "the node disconnects them when a server answers, so that no address is used twice",
     remedy: "restart the containers that `ovl endpoint ls` does not list",
+    precedesClusterState: true,
     hasEntries: true,
     holdsTenantRecords: true,
   },
@@ -63,6 +70,7 @@ export const STATE_FILES = {
     lost: "a list of changes that the cluster has lost, which no server knew yet",
     safeSide: "the node does not report them, and its log has the list",
     remedy: "check that `ovl network ls` shows each network as closed that must be",
+    precedesClusterState: true,
     holdsTenantRecords: true,
   },
   takenOver: {
@@ -71,6 +79,7 @@ export const STATE_FILES = {
     lost: "which endpoints were taken from this node",
     safeSide: "no container of this node takes an endpoint over",
     remedy: "remove the workloads and containers that other nodes have replaced",
+    precedesClusterState: true,
     hasEntries: true,
     holdsTenantRecords: true,
   },
@@ -80,6 +89,7 @@ export const STATE_FILES = {
     lost: "warnings about containers, namespaces and guests whose network was removed",
     safeSide: "they stay disconnected",
     remedy: "attach again what `ovl endpoint ls` does not list",
+    precedesClusterState: true,
     hasEntries: true,
     holdsTenantRecords: true,
   },
@@ -98,6 +108,7 @@ export const STATE_FILES = {
     lost: "which containers were on a secure network",
     safeSide: "a container of Podman or CNI joins no unencrypted network that it has not been on",
     remedy: "check that `ovl network ls` shows each network as secure that must be",
+    precedesClusterState: true,
     hasEntries: true,
   },
   tunnelKeys: {
@@ -144,6 +155,7 @@ export const STATE_FILES = {
     lost: "to which destinations of routes, and to which nodes, this host has had a route of its own",
     safeSide: "the node finds those again that it has now, and sends to the others by its default route",
     remedy: "compare `ip route` with the routes by this node in `ovl route ls`",
+    precedesClusterState: true,
     hasEntries: true,
   },
   userRules: {

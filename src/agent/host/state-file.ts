@@ -62,6 +62,12 @@ export class StateFiles {
     }
   }
 
+  /** Commits the files that must be written before the cluster state. Rejects with the system's error. */
+  async commitBeforeClusterState(): Promise<void> {
+    const files = [...this.marked].filter(({ kind }) => kind.precedesClusterState)
+    await Promise.all(files.map((file) => file.commit()))
+  }
+
   /** Writes the last changes of all files. */
   close(): void {
     for (const file of this.marked) file.close()
@@ -215,14 +221,6 @@ export class StateFile<T> {
     } catch (error) {
       this.#noteFailure(error)
     }
-  }
-
-  requireSaved(): void {
-    if (this.isChanged) this.save()
-  }
-
-  flush(): void {
-    if (this.isChanged && !this.isClosed) this.trySave()
   }
 
   /** Writes the last changes, and ignores later ones. */

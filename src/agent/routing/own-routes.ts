@@ -36,13 +36,13 @@ export class OwnRoutes {
   add(id: string): void {
     if (this.#ids.has(id)) return
     this.#ids.add(id)
-    this.#save()
+    this.#file.changed()
   }
 
   keepOnly(routes: ReadonlyMap<string, unknown>): void {
     const removed = [...this.#ids].filter((id) => !routes.has(id))
     for (const id of removed) this.#ids.delete(id)
-    if (removed.length > 0) this.#save()
+    if (removed.length > 0) this.#file.changed()
   }
 
   /** Adds the prefixes that were found, forgets those that contain none of the peers' addresses, and returns the rest. */
@@ -50,17 +50,7 @@ export class OwnRoutes {
     const hasPeer = (prefix: string) => peers.some((peer) => subnetContains(parseSubnet(prefix), parseIp(peer)!))
     const former = this.#sidePrefixes
     this.#sidePrefixes = [...found, ...former.filter((prefix) => !found.includes(prefix) && hasPeer(prefix))].sort()
-    if (!Bun.deepEquals(former, this.#sidePrefixes)) this.#save()
+    if (!Bun.deepEquals(former, this.#sidePrefixes)) this.#file.changed()
     return this.#sidePrefixes
-  }
-
-  /** Repeats a failed write of the file. Throws the system's error. */
-  requireSaved(): void {
-    this.#file.requireSaved()
-  }
-
-  #save(): void {
-    this.#file.changed()
-    this.#file.flush()
   }
 }

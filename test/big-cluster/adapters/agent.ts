@@ -12,11 +12,9 @@ export class ClusterStateCache implements Pick<real.ClusterStateCache, keyof rea
   readonly failure = null
   readonly keepsRemovedAccess = false
   readonly load = () => null
-  readonly changed = () => {}
-  readonly afterNextWrite = (listener: () => void) => listener()
-  readonly flush = async () => {}
+  readonly changed = (onSaved?: () => void) => onSaved?.()
+  readonly commit = async () => {}
   readonly save = async () => {}
-  readonly saveOrDelete = async () => {}
   readonly close = async () => {}
 }
 
