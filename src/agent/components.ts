@@ -46,6 +46,11 @@ export interface Component {
   applyBatch?(batch: ChangeBatch, source: BatchSource): void
   /** Called after an attach and after a reconcile, which may have changed the networks in this node's kernel. */
   networksChanged?(): void
+  /**
+   * Erases what the component keeps of tenants that this node no longer serves, from the disk too. If it throws, the
+   * node reports that and tries again.
+   */
+  eraseForeignRecords?(): void | Promise<void>
   /** Returns the component's current problems, for `ovl status`. */
   problems?(): Problem[]
   /** Returns what the component has observed of the node's functions. Each failing function also has a problem. */
@@ -128,6 +133,10 @@ export class Components {
 
   networksChanged(): void {
     for (const { component } of this.#list) component.networksChanged?.()
+  }
+
+  erasers(): (() => void | Promise<void>)[] {
+    return this.#list.flatMap(({ component }) => component.eraseForeignRecords?.bind(component) ?? [])
   }
 
   /** Returns the problems of each component, by the component's name. */

@@ -257,6 +257,7 @@ function addComponents(agent: Agent, { identity, listenForNames }: AgentOptions)
   agent.components.add<NamedComponents["agent"]>({
     cache: cache && {
       applyBatch: ({ snapshot, changes }) => (snapshot || changes.length > 0 ? cache.changed() : undefined),
+      eraseForeignRecords: () => cache.eraseForeignRecords(),
       close: () => cache.close(),
     },
     // The TLS links are closed after the tunnel, whose last pass may open a link.
@@ -344,24 +345,14 @@ function followReconcile({ context, components, endpoints, guests, wireguard, ro
 }
 
 function createForeignRecords(agent: Agent): ForeignRecords {
-  const { context, stateFiles, requests, synced, state, tunnel, endpoints, dns, wireguard, flows } = agent
+  const { context, components, requests, synced, state, tunnel } = agent
   const workloads = agent.workloads.manager
-  const erasers = [
-    workloads.removeOfLostTenants,
-    () => state.cache?.save(),
-    () => state.unreported.save(),
-    () => dns.learntAddresses.forgetEndedWorkloads(),
-    () => stateFiles.damaged.eraseTenants(),
-    ...[endpoints.taken, endpoints.lostAttachments, endpoints.reservations, flows.recorder, wireguard.configs].map(
-      (part) => () => part.forgetRemovedNetworks(),
-    ),
-  ]
-  const records = new ForeignRecords({ ...context, synced, erasers })
+  const records = new ForeignRecords({ ...context, synced, components })
   const hasWireguard = () => tunnel.manager?.hasWireguard() ?? true
   requests.handle("erase", async () => ({ failure: await records.erase(), hasWireguard: hasWireguard() }))
   requests.handle("endTenant", async ({ revision }) => {
     await state.replica.waitForRevision(revision)
-    await workloads.removeOfLostTenants()
+    await workloads.eraseForeignRecords()
     const [left] = workloads.recordsOfLostTenants()
     const failure = left ? `it still has the workload ${localName(left)}` : await records.erase()
     if (failure !== null) throw new OvlError("records_not_erased", failure)

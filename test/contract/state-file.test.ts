@@ -260,7 +260,7 @@ test("erasing other tenants empties their copies, which stay reported", () => {
   for (const name of ["unreported.json", "wireguard.json"]) fs.writeFileSync(join(dir, `${name}.damaged`), "x")
   fs.mkdirSync(join(dir, "workloads/web@acme.json.damaged/inside"), { recursive: true })
   const { files, problems } = start()
-  files.damaged.eraseTenants()
+  files.damaged.eraseForeignRecords()
   const sizes = ["unreported.json", "wireguard.json"].map((name) => fs.statSync(join(dir, `${name}.damaged`)).size)
   expect([sizes, fs.readdirSync(join(dir, "workloads/web@acme.json.damaged"))]).toEqual([[0, 1], []])
   expect(problems()).toHaveLength(3)

@@ -114,8 +114,8 @@ export class ClusterStateCache {
     await (this.#writing.isClosed ? this.#writing.pending : this.#writing.run())
   }
 
-  /** Writes the changes so far like `commit`, but rejects with the system's error if the write fails. */
-  async save(): Promise<void> {
+  /** Writes the present cluster state, which has no records of other tenants. Rejects with the system's error. */
+  async eraseForeignRecords(): Promise<void> {
     await this.commit()
     if (this.#failure !== null) throw this.#failure
   }

@@ -6,7 +6,7 @@ import { messageOf } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { AgentContext, Component } from "../components.ts"
+import type { AgentContext, Component, Components } from "../components.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
 
 const RETRY_MS = 10_000
@@ -17,8 +17,7 @@ export interface ForeignRecordsOptions
    * Resolves at the first synchronisation. Until then the cluster state may lack networks of the node's own tenants.
    */
   synced: Promise<void>
-  /** Each eraser removes from one place the data that the cluster state no longer has, or throws. */
-  erasers: readonly (() => void | Promise<void>)[]
+  components: Pick<Components, "erasers">
 }
 
 export class ForeignRecords implements Component {
@@ -67,10 +66,10 @@ export class ForeignRecords implements Component {
   }
 
   async #erase(): Promise<JobResult> {
-    const { synced, erasers, events, log } = this.#deps
+    const { synced, components, events, log } = this.#deps
     await synced
     if (this.#erasing.isClosed) return "done"
-    const results = this.#ownTenants() ? await Promise.allSettled(erasers.map(eraseOnDisk)) : []
+    const results = this.#ownTenants() ? await Promise.allSettled(components.erasers().map(eraseOnDisk)) : []
     const tenants = this.#ownTenants()
     // Also forget the `repaired` events without a tenant, because they may name kernel objects of any tenant.
     if (tenants) events.forget(({ type, tenant }) => (tenant ? !tenants.includes(tenant) : type === "repaired"))

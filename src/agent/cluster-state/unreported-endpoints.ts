@@ -310,8 +310,8 @@ export class UnreportedEndpoints {
     return now - (this.#takenSince.get(endpoint) ?? now)
   }
 
-  /** Writes the file of unreported endpoints. Throws the system's error. */
-  save(): void {
+  /** Writes the file again, which may have endpoints that are no longer kept. Throws the system's error. */
+  eraseForeignRecords(): void {
     this.#file.save()
   }
 

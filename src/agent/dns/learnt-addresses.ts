@@ -115,7 +115,7 @@ export class LearntAddresses implements Component {
   }
 
   /** Deletes the answers of ended workloads at once. Throws the system's error. */
-  forgetEndedWorkloads(): void {
+  eraseForeignRecords(): void {
     for (const client of this.#clients) if (!this.#workloadOf(client)) this.#discard(client)
   }
 

@@ -101,7 +101,7 @@ export class LostAttachments {
   }
 
   /** Erases the losses of tenants that this node no longer serves. Throws the system's error. */
-  forgetRemovedNetworks(): void {
+  eraseForeignRecords(): void {
     this.#losses = this.#losses.filter((loss) => !this.#hasEnded(loss))
     this.#file.save()
   }

@@ -109,7 +109,7 @@ export class TakenEndpoints {
    * Erases the recorded takeovers on networks that the cluster state no longer has. Throws the system's error if the
    * file cannot be written.
    */
-  forgetRemovedNetworks(): void {
+  eraseForeignRecords(): void {
     this.#losses = this.#losses.filter(({ networkId }) => this.#deps.clusterState.networks.has(networkId))
     this.#file.save()
   }

@@ -131,7 +131,7 @@ export class FlowRecorder implements Component {
   }
 
   /** Deletes the recorded flows of networks that no longer exist. Throws the system's error. */
-  forgetRemovedNetworks(): void {
+  eraseForeignRecords(): void {
     for (const each of this.#all()) if (!this.#deps.clusterState.networks.has(each.networkId)) this.#discard(each)
   }
 

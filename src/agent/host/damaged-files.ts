@@ -69,7 +69,7 @@ export class DamagedFiles {
   }
 
   /** Empties the copies that may hold records of other tenants. They stay reported. Throws the system's error. */
-  eraseTenants(): void {
+  eraseForeignRecords(): void {
     for (const [path, { holdsTenantRecords }] of this.#kinds)
       if (holdsTenantRecords) this.#remainsOf(path).forEach(empty)
   }

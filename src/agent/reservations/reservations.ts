@@ -122,7 +122,7 @@ export class Reservations {
    * Forgets the containers' remembered addresses on networks that no longer exist, and saves the rest to disk. Throws
    * the system's error.
    */
-  forgetRemovedNetworks(): void {
+  eraseForeignRecords(): void {
     const { clusterState, former } = this.#deps
     former.forget(({ networkId }) => !clusterState.networks.has(networkId))
     former.save()

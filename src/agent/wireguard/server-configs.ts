@@ -116,7 +116,7 @@ export class ServerConfigs implements Component {
   }
 
   /** Erases the keys for the networks of tenants that this node no longer serves. Throws the system's error. */
-  forgetRemovedNetworks(): void {
+  eraseForeignRecords(): void {
     this.#dropRemovedNetworks()
     this.#file.save()
   }

@@ -52,7 +52,7 @@ export class WorkloadManager {
    * Removes the workloads whose tenant is gone. Servers do not know a workload without endpoints, so they let its
    * tenant be removed. Rejects with the first failure.
    */
-  readonly removeOfLostTenants = new Job(() => this.#removeOfLostTenants(), { isDeferred: true }).run
+  readonly eraseForeignRecords = new Job(() => this.#removeOfLostTenants(), { isDeferred: true }).run
   readonly #options: WorkloadOptions
   readonly #table: WorkloadTable
   readonly #etcFiles: EtcFiles
@@ -430,10 +430,10 @@ export class WorkloadManager {
    */
   tenantsChanged(): void {
     const { log } = this.#options
-    this.removeOfLostTenants().catch((error) => log.error("cannot remove a workload", { why: messageOf(error) }))
+    this.eraseForeignRecords().catch((error) => log.error("cannot remove a workload", { why: messageOf(error) }))
   }
 
-  /** The workloads that `removeOfLostTenants` has yet to remove. */
+  /** The workloads that `eraseForeignRecords` has yet to remove. */
   recordsOfLostTenants(): WorkloadRecord[] {
     return this.#table.all().filter((record) => hasLostTenant(record, this.#options))
   }

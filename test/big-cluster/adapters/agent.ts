@@ -14,7 +14,7 @@ export class ClusterStateCache implements Pick<real.ClusterStateCache, keyof rea
   readonly load = () => null
   readonly changed = (onSaved?: () => void) => onSaved?.()
   readonly commit = async () => {}
-  readonly save = async () => {}
+  readonly eraseForeignRecords = async () => {}
   readonly close = async () => {}
 }
 
