@@ -1,5 +1,17 @@
 import { expect, test } from "bun:test"
-import { SharedTasks } from "./keyed-queue.ts"
+import { KeyedQueue, SharedTasks } from "./keyed-queue.ts"
+
+test("a lock holds the key's later tasks back until it is released", async () => {
+  const queue = new KeyedQueue()
+  const order: string[] = []
+  const unlock = await queue.lock("a")
+  const later = queue.run("a", async () => order.push("later"))
+  await queue.run("b", async () => order.push("other key"))
+  order.push("released")
+  unlock()
+  await later
+  expect(order).toEqual(["other key", "released", "later"])
+})
 
 test("a running task is shared by its key, and started again after a result or an error", async () => {
   const tasks = new SharedTasks<number>()

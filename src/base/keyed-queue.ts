@@ -11,6 +11,11 @@ export class KeyedQueue {
     })
     return result
   }
+
+  /** Waits for the key's earlier tasks. Later tasks wait until the returned function is called. */
+  lock(key: string): Promise<() => void> {
+    return new Promise((locked) => this.run(key, () => new Promise<void>(locked)))
+  }
 }
 
 /** Runs at most one task for each key. A caller whose key already has a running task gets that task's result. */

@@ -43,14 +43,14 @@ test("an endpoint of unknown outcome is removed at once, and again when no serve
   reachable = false
   removals.add(["a"], 3_000)
   await pass(1_000)
-  expect([calls, removals.unsettled]).toEqual([[], true])
+  expect(calls).toEqual([])
   reachable = true
   await pass(1_000)
   expect(calls).toEqual([["a"]])
   removals.clusterStateReached(1)
   expect(removals.has("a")).toBe(true)
   await pass(1_000)
-  expect([calls.length, removals.unsettled]).toEqual([2, false])
+  expect(calls.length).toBe(2)
   removals.clusterStateReached(2)
   expect(removals.has("a")).toBe(false)
   await pass(5_000)

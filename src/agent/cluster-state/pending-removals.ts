@@ -159,12 +159,6 @@ export class PendingRemovals {
     this.#file.close()
   }
 
-  /** Whether a server may still create an endpoint whose creation this node has given up. */
-  get unsettled(): boolean {
-    const now = this.#options.clock.monotonic()
-    return [...this.#entries.values()].some(({ settledAt }) => settledAt > now)
-  }
-
   async #sendAll(): Promise<JobResult> {
     const now = this.#options.clock.monotonic()
     const due = [...this.#entries].filter(([, each]) => each.removedAt === null)

@@ -3,7 +3,8 @@
  * kernel is programmed, then the call waits until every live node of the network has the endpoint's rows. When a step
  * fails, the earlier ones are undone.
  */
-import { asOvlError, OvlError } from "../../base/errors.ts"
+import { sleep } from "../../base/clock.ts"
+import { OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
@@ -26,8 +27,12 @@ import { BridgeCapacity } from "./bridge-capacity.ts"
 import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
 import { EgressAddresses, type EgressAddressesOptions } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
+import { type Remedy, sendWithRemedies } from "./remedies.ts"
 import { UnconfirmedAttaches } from "./unconfirmed-attaches.ts"
 
+/** The retries, and the pause before each, while a removed endpoint may still hold the name or address. */
+const REMOVAL_RETRIES_MAX = 4
+const REMOVAL_PAUSE_MS = 100
 /**
  * The limit of reclaims for one endpoint. Several may be needed, because other nodes may take a reclaimed address
  * first.
@@ -35,6 +40,7 @@ import { UnconfirmedAttaches } from "./unconfirmed-attaches.ts"
 const RECLAIMS_MAX = 32
 
 type EgressRequest = { index: number; ifname: string; ipv6: boolean } | null
+type ContainerOptions = { former?: FormerAddress; needsServer?: boolean }
 type Identified = EndpointSpec & { id: string }
 
 export interface EndpointOptions
@@ -91,7 +97,7 @@ export class EndpointAllocator {
 
   /** Creates the endpoints. If addresses that are reserved for stopped containers are in the way, it reclaims them. */
   create(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
-    return this.#withReclaims(specs, () => this.#createInCluster(specs, egress))
+    return this.#send(specs, () => this.#createInCluster(specs, egress))
   }
 
   /**
@@ -100,94 +106,98 @@ export class EndpointAllocator {
    */
   async checkReplacement(specs: EndpointSpec[]): Promise<void> {
     const { cluster, contact, pendingRemovals, tunnel } = this.#deps
-    await this.#withReclaims(specs, async () => {
+    await this.#send(specs, async () => {
       await tunnel?.prepare(specs.map((spec) => spec.networkId))
       if (pendingRemovals.size > 0) await pendingRemovals.send()
       return contact.call(() => cluster.checkReplacement(specs))
     })
   }
 
-  async #withReclaims<T>(specs: EndpointSpec[], create: () => Promise<T>): Promise<T> {
+  /** Sends a request until it succeeds or no remedy is left. The caller's `fallbacks` change what `send` asks for. */
+  #send<T>(specs: EndpointSpec[], send: () => Promise<T>, fallbacks: Remedy[] = []): Promise<T> {
     const hadRemovals = this.#deps.pendingRemovals.size > 0
-    const firstTry = create().catch((error) => {
-      // Try once more: a removed endpoint may still hold the name or address, because the report of its removal can
-      // fail just before the server answers again.
-      if (hadRemovals && asOvlError(error).kind === "conflict") return create()
-      throw error
-    })
-    return firstTry.catch((first) => {
-      if (!["address_taken", "addresses_exhausted"].includes(asOvlError(first).code)) throw first
-      // Creations on one network reclaim one after another, so that each gets the address that it has reclaimed.
-      return this.#reclaiming.run(specs[0]!.networkId, async () => {
-        let refusal = asOvlError(first)
-        for (let reclaims = 0; reclaims < RECLAIMS_MAX * specs.length; reclaims++) {
-          await reclaim(this.#deps, specs, refusal)
-          const created = await create().catch(asOvlError)
-          if (!(created instanceof OvlError)) return created
-          refusal = created
-        }
-        throw first
-      })
-    })
+    let unlock: (() => void) | undefined
+    // The report of a removal can fail just before the server answers again, and an attach that timed out may be carried
+    // out only after its removal. Each try sends the pending removals first.
+    const awaitRemovals: Remedy = {
+      isFor: ({ kind }) => kind === "conflict" && hadRemovals,
+      apply: () => sleep(this.#deps.clock, REMOVAL_PAUSE_MS),
+      uses: REMOVAL_RETRIES_MAX,
+    }
+    const reclaimAddress: Remedy = {
+      isFor: ({ code }) => code === "address_taken" || code === "addresses_exhausted",
+      apply: async (refusal) => {
+        // Creations on one network reclaim one after another, so that each gets the address that it has reclaimed.
+        unlock ??= await this.#reclaiming.lock(specs[0]!.networkId)
+        await reclaim(this.#deps, specs, refusal)
+      },
+      uses: RECLAIMS_MAX * specs.length,
+    }
+    return sendWithRemedies(send, [awaitRemovals, ...fallbacks, reclaimAddress]).finally(() => unlock?.())
   }
 
   /**
    * Creates the endpoint of a container, with its `former` addresses if it asks for no others and they are free. Needs
    * no server for addresses that this node holds.
    */
-  createForContainer(
-    spec: EndpointSpec,
-    egress: EgressRequest,
-    options: { former?: FormerAddress; needsServer?: boolean },
-  ): Promise<EndpointRecord> {
-    return this.#createForContainer(spec, egress, options).catch((error) => {
-      // Add the tenant to the error's hint, because the container runtime prints the hint and has no notion of tenants.
-      const tenant = tenantOf(this.#deps.clusterState.networks.get(spec.networkId) ?? {})
-      if (tenant === DEFAULT_TENANT || !(error instanceof OvlError)) throw error
-      const { code, message, kind, hint } = error
-      throw OvlError.received({ code, message, kind, hint: withTenant(hint, tenant) })
-    })
-  }
-
-  async #createForContainer(
-    spec: EndpointSpec,
-    egress: EgressRequest,
-    options: { former?: FormerAddress; needsServer?: boolean },
-  ): Promise<EndpointRecord> {
+  async createForContainer(spec: EndpointSpec, egress: EgressRequest, options: ContainerOptions) {
     const { takeOver, ...withoutTakeover } = spec
     // A restart policy must not take the endpoint back from a replacement whose host is just booting too.
-    if (takeOver !== undefined && this.#deps.wasTaken(spec))
-      return this.#createForContainer(withoutTakeover, egress, options).catch((error) => {
-        throw asOvlError(error).code === "address_taken" ? lostToTakeover(takeOver, asOvlError(error)) : error
-      })
-    const { former, needsServer = false } = options
+    const wasTaken = takeOver !== undefined && this.#deps.wasTaken(spec)
+    try {
+      return await this.#createWithFormerAddresses(wasTaken ? withoutTakeover : spec, egress, options)
+    } catch (error) {
+      if (!(error instanceof OvlError)) throw error
+      const refusal = wasTaken && error.code === "address_taken" ? lostToTakeover(takeOver, error) : error
+      throw withTenantInHint(refusal, tenantOf(this.#deps.clusterState.networks.get(spec.networkId) ?? {}))
+    }
+  }
+
+  #createWithFormerAddresses(
+    spec: EndpointSpec,
+    egress: EgressRequest,
+    { former, needsServer = false }: ContainerOptions,
+  ): Promise<EndpointRecord> {
+    const { contact, reservations, tunnel, dataplane } = this.#deps
     const requested = [spec.ip, spec.ip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : []))
     const hasRequested = ({ addresses }: FormerAddress) => requested.every((each) => addresses.includes(each))
     const isMeant = (each: FormerAddress) => (requested.length > 0 ? hasRequested(each) : each === former)
     const entry = () => this.#deps.former.unused(spec.networkId).find(isMeant)
     const [ip, ip6 = null] = entry()?.addresses ?? []
-    const isHeld = () => !needsServer && [entry()].some((each) => each && this.#deps.reservations.holds(each))
-    const createAsRequested = async () => (await this.create([spec], egress))[0]!
-    if (needsServer && !this.#deps.contact.isUp) throw mightSwap()
-    if (!needsServer && this.#deps.contact.isOutage && !isHeld()) throw noReservation()
-    if (ip === undefined) return createAsRequested()
-    const wanted = { ...spec, ip, ip6 }
-    try {
-      if (this.#deps.contact.isUp || !isHeld()) return (await this.#createInCluster([wanted], egress))[0]!
-    } catch (error) {
-      const { kind, code } = asOvlError(error)
-      const lost = code === "address_taken" && requested.length === 0 && entry()
-      // The taken address is forgotten. Otherwise the next container of an engine that does not name its containers
-      // would ask for it too.
-      if (lost) this.#deps.former.update(lost, { addresses: [], reservation: null })
-      if (code === "address_taken" || code === "mac_taken") return createAsRequested()
-      if (kind !== "unavailable" || !isHeld()) throw error
+    let wanted = ip === undefined ? spec : { ...spec, ip, ip6 }
+    const isHeld = () => !needsServer && wanted !== spec && [entry()].some((each) => each && reservations.holds(each))
+    if (needsServer && !contact.isUp) throw mightSwap()
+    if (!needsServer && contact.isOutage && !isHeld()) throw noReservation()
+    const send = async () => {
+      if (!contact.isUp && isHeld()) {
+        await tunnel?.prepare([spec.networkId])
+        await dataplane.settled()
+        if (isHeld()) return this.#createHere(wanted, egress)
+        // Another node has reclaimed the addresses meanwhile.
+        wanted = spec
+      }
+      return (await this.#createInCluster([wanted], egress))[0]!
     }
-    await this.#deps.tunnel?.prepare([spec.networkId])
-    await this.#deps.dataplane.settled()
-    if (!isHeld()) return createAsRequested()
-    return this.#withResources([wanted], egress, async ([identified]) => {
-      const { clusterState, clock } = this.#deps
+    const giveUpFormer: Remedy = {
+      isFor: ({ code }) => wanted !== spec && (code === "address_taken" || code === "mac_taken"),
+      apply: ({ code }) => {
+        const lost = code === "address_taken" && requested.length === 0 && entry()
+        // The taken address is forgotten. Otherwise the next container of an engine that does not name its containers
+        // would ask for it too.
+        if (lost) this.#deps.former.update(lost, { addresses: [], reservation: null })
+        wanted = spec
+      },
+      uses: 1,
+    }
+    // After a call without an answer `contact` is down, so the next try needs no server.
+    const useReservation: Remedy = { isFor: ({ kind }) => kind === "unavailable" && isHeld(), uses: 1 }
+    return this.#send([spec], send, [giveUpFormer, useReservation])
+  }
+
+  /** Creates an endpoint without a server, on addresses that this node holds. */
+  #createHere(spec: EndpointSpec, egress: EgressRequest): Promise<EndpointRecord> {
+    const { clusterState, clock } = this.#deps
+    return this.#withResources([spec], egress, async ([identified]) => {
       const endpoint = recordOf(identified!, clusterState.get("networks", spec.networkId), clock.now())
       await this.records.createHere(endpoint)
       return endpoint
@@ -259,6 +269,12 @@ export class EndpointAllocator {
       if (reserved) this.egress.release(reserved)
     }
   }
+}
+
+/** A container runtime prints the hint, and has no notion of tenants. */
+function withTenantInHint(error: OvlError, tenant: string): OvlError {
+  const { code, message, kind, hint } = error
+  return tenant === DEFAULT_TENANT ? error : OvlError.received({ code, message, kind, hint: withTenant(hint, tenant) })
 }
 
 function lostToTakeover(name: string, { code, message, kind }: OvlError): OvlError {

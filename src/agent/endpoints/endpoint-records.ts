@@ -26,12 +26,6 @@ import type { PendingRemovals } from "../cluster-state/pending-removals.ts"
 const PROGRAMMED_WAIT_MS = 2_000
 /** An attach of unknown outcome is withdrawn after this time, when no server can still be processing it. */
 const UNKNOWN_OUTCOME_DELAY_MS = 6_000
-/**
- * Attempts, and the pause between them, to create endpoints whose name or address may be held by an earlier attach of
- * unknown outcome.
- */
-const CREATE_TRIES_MAX = 5
-const CREATE_RETRY_MS = 100
 /** The devices of a namespace that another program has deleted keep their VNIs until the kernel has destroyed it. */
 const VNI_RELEASE_WAIT_MS = 500
 /**
@@ -103,9 +97,10 @@ export class EndpointRecords {
     for (const { id } of wanted) this.#creating.add(id)
     let created = false
     try {
-      const { endpoints, revision: ofRecords } = await this.#createRecords(wanted)
+      const batch = await this.#commits.add(wanted)
       created = true
-      const ofRules = Math.max(ofRecords, await this.#addLabelRules(endpoints))
+      const endpoints = batch.endpoints.filter(({ id }) => wanted.some((spec) => spec.id === id))
+      const ofRules = Math.max(batch.revision, await this.#addLabelRules(endpoints))
       await replica.waitForRevision(ofRules)
       for (let at = 0; at < endpoints.length; at += NETWORKS_PER_TURN_MAX) {
         if (at > 0) await takeTurn()
@@ -227,24 +222,6 @@ export class EndpointRecords {
     if (after && after !== before) unreported.put(after)
   }
 
-  /**
-   * An earlier attach that timed out may be carried out only now, and then holds the requested name or address. It is
-   * removed, and the creation tried again.
-   */
-  async #createRecords(wanted: (EndpointSpec & { id: string })[]) {
-    const { pendingRemovals, clock } = this.#deps
-    for (let tries = 1; ; tries++) {
-      try {
-        const { endpoints, revision } = await this.#commits.add(wanted)
-        return { endpoints: endpoints.filter(({ id }) => wanted.some((spec) => spec.id === id)), revision }
-      } catch (error) {
-        if (tries === CREATE_TRIES_MAX || !isTaken(error) || !pendingRemovals.unsettled) throw error
-        await sleep(clock, CREATE_RETRY_MS)
-        await pendingRemovals.send()
-      }
-    }
-  }
-
   /** Waits until every live node of the networks has the endpoints' rows. Resolves to false after a limited time. */
   async awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<boolean> {
     const networkIds = [...new Set(endpoints.map((each) => each.networkId))]
@@ -342,10 +319,6 @@ export class EndpointRecords {
       this.#withdraw(ids, { needsDisk })
     }
   }
-}
-
-function isTaken(error: unknown): boolean {
-  return ["name_taken", "address_taken", "mac_taken", "port_taken"].includes(asOvlError(error).code)
 }
 
 /** True if the cluster may have carried out the call, or may still do so. */
