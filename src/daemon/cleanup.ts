@@ -6,7 +6,7 @@ import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:
 import { join } from "node:path"
 import { daemonAction, hasService } from "../linux/host/installed-service.ts"
 import { unencryptedHostWarnings } from "../model/endpoints/unencrypted-host.ts"
-import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
+import { DATA_FILES, lifetimeOf, originalName } from "../agent/host/data-files.ts"
 import {
   cleanUpFailureFile,
   waitReasonFile,
@@ -144,7 +144,8 @@ function removeKernelState(runDir: string, stateFiles: StateFiles, kernel: Kerne
 function removeRunFiles(runDir: string): void {
   removeEntries(runDir, (name) => /^capture-[0-9a-f]{16}\.sock$/.test(name))
   const own = [socketPath, kernelStateFile, dataDirFile, cleanUpFailureFile, waitReasonFile].map((path) => path(runDir))
-  for (const path of [join(runDir, "workloads"), join(runDir, "tmp"), goingDownFile(runDir), ...own, pidFile(runDir)])
+  removeEntries(runDir, (name) => own.includes(join(runDir, originalName(name))))
+  for (const path of [join(runDir, "workloads"), join(runDir, "tmp"), goingDownFile(runDir), pidFile(runDir)])
     rmSync(path, { recursive: true, force: true })
   removeIfEmpty(runDir)
 }

@@ -2,11 +2,11 @@
  * Keeps the host's original settings, for `ovl down` to restore: sysctl values, and which tables and mounts did not
  * exist. The file is below the run directory and is written before each change, so a crash in between loses nothing.
  */
-import { existsSync, lstatSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
-import { dirname } from "node:path"
+import { existsSync, lstatSync, readFileSync, rmSync } from "node:fs"
 import * as z from "zod"
 import { OvlError } from "../base/errors.ts"
 import { isErrno } from "../linux/errno.ts"
+import { writeFileAtomic } from "../linux/files/atomic-files.ts"
 
 const factsSchema = z.object({
   /**
@@ -83,11 +83,7 @@ export class SavedHostState {
       !ipv6Rules &&
       !netnsDirectory
     if (empty) rmSync(this.file, { force: true })
-    else {
-      mkdirSync(dirname(this.file), { recursive: true, mode: 0o700 })
-      writeFileSync(`${this.file}.new`, `${JSON.stringify(facts)}\n`, { mode: 0o600 })
-      renameSync(`${this.file}.new`, this.file)
-    }
+    else writeFileAtomic(this.file, `${JSON.stringify(facts)}\n`, 0o600, { durable: false, makesFolder: true })
     this.facts = facts
   }
 }

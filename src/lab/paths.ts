@@ -19,7 +19,7 @@
  *     /var/lib/ovl-lab/<lab>/.workloads/<name>/    see workload/workload-dir.ts
  *     /var/lib/ovl-lab/<lab>/.logs/<name>          the log of a workload while it is replaced
  */
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError, tryOr } from "../base/errors.ts"
 import { type UsedAddresses, usedAddressesSchema } from "./cluster/addresses.ts"
@@ -27,6 +27,7 @@ import { SWITCH_NAME } from "./faults/fault.ts"
 import { type LabState, labStateSchema } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
 import { isErrno, nullOnErrno } from "../linux/errno.ts"
+import { writeFileAtomic } from "../linux/files/atomic-files.ts"
 import { findRecords, isOpen, rootOf } from "./user/keeper-record.ts"
 
 export const LAB_RUN_ROOT = "/run/ovl-lab"
@@ -170,8 +171,7 @@ export class LabPaths {
 }
 
 export function saveJson(path: string, value: unknown): void {
-  writeFileSync(`${path}.new`, JSON.stringify(value), { mode: 0o600 })
-  renameSync(`${path}.new`, path)
+  writeFileAtomic(path, JSON.stringify(value), 0o600, { durable: false })
 }
 
 /** Creates a directory with its parents, and returns the first one that was missing. */

@@ -283,10 +283,10 @@ describeAsRoot("faults in a lab", () => {
   test("a command that is killed leaves no fault that is not listed", async () => {
     const isInKernel = "nsenter --net=/run/ovl-lab/faults/ns/underlay.net nft list tables | grep -q ovl-lab"
     // A pipe in the place of the new list stops the command where it saves.
-    const pipe = "/var/lib/ovl-lab/faults/.faults.json.new"
-    await machine.run(["mkfifo", pipe])
-    await machine.run(["timeout", "-s", "KILL", "1", ...ovlCommand(), "lab", "partition", "n1", "n2"])
-    await machine.run(["rm", pipe])
+    const list = "/var/lib/ovl-lab/faults/.faults.json"
+    const withPipe = ["sh", "-c", `mkfifo ${list}.$$.new && exec "$@"`, "sh", ...ovlCommand()]
+    await machine.run(["timeout", "-s", "KILL", "1", ...withPipe, "lab", "partition", "n1", "n2"])
+    await machine.run(["sh", "-c", `rm ${list}.*.new`])
     expect([(await machine.run(["sh", "-c", isInKernel])).status, await listed()]).toEqual([1, [OF_FILE]])
   })
 

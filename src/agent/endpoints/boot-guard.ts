@@ -11,7 +11,7 @@ import { dataDisk } from "../../linux/files/disk-thread.ts"
 import type { HostMember } from "../../model/kernel/firewall.ts"
 import { hostMembers } from "../../overlay/desired-rules.ts"
 import type { AgentContext, Component } from "../components.ts"
-import { readTextIfExists, removal, replacement } from "../host/atomic-files.ts"
+import { readTextIfExists, removal, replacement } from "../../linux/files/atomic-files.ts"
 import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
 import type { Problem } from "../../model/problem.ts"
 

@@ -18,7 +18,7 @@ import { type EtcdStore, openEtcdStore } from "../../store/etcd/open.ts"
 import { claimPrefix, inspectPrefix } from "../../store/etcd/prefix.ts"
 import type { EtcdSettings } from "../../store/etcd/settings.ts"
 import type { Store } from "../../store/store.ts"
-import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { ensurePrivateDir, type Identity } from "./identity.ts"
 
 /** The ids of a new cluster, saved before its prefix is claimed, so that an interrupted start can be repeated. */

@@ -13,7 +13,7 @@ import { underlayDeviceSchema } from "../../model/nodes/underlay-device.ts"
 import { recoverySchema } from "../../model/store/recovery.ts"
 import type { ClusterIdentity, NodeCredentials } from "../../transport/peer.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
-import { replacement } from "./atomic-files.ts"
+import { replacement } from "../../linux/files/atomic-files.ts"
 import { DATA_FILES } from "./data-files.ts"
 
 /** The bits of `format`. A release does not start on a data directory whose `format` has a bit that it does not know. */

@@ -21,7 +21,7 @@ import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/li
 import { nearestExisting } from "../../linux/files/mounts.ts"
 import { OWN_NETWORK } from "../../linux/namespaces.ts"
 import { isStopped } from "../../linux/process/process.ts"
-import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { statsOf } from "./damaged-files.ts"
 import { ensurePrivateDir } from "./identity.ts"
 

@@ -7,7 +7,7 @@ import { dirname, join, resolve } from "node:path"
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
-import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { DATA_FILES } from "./data-files.ts"
 
 export const SERVICE_CLUSTER_PATH = "/etc/ovl/cluster.json"

@@ -10,7 +10,7 @@ import { type Log, silentLog } from "../../base/log.ts"
 import { dataDisk, type DiskWrite, writeNow } from "../../linux/files/disk-thread.ts"
 import { isShortage } from "../../linux/errno.ts"
 import { systemClock } from "../../linux/runtime/system-clock.ts"
-import { removal, replacement } from "./atomic-files.ts"
+import { removal, replacement } from "../../linux/files/atomic-files.ts"
 import { DamagedFiles, statsOf } from "./damaged-files.ts"
 import { isUnfinished, originalName, STATE_FILES, type StateFileKind, WORKLOAD_RECORD } from "./data-files.ts"
 

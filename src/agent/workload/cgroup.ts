@@ -9,7 +9,7 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { kill, SIGKILL } from "../../linux/process/process.ts"
 import type { WorkloadLimits } from "../../model/workloads/workload-options.ts"
-import { readTextIfExists } from "../host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { INHERITED_FD } from "../../linux/process/exec.ts"
 
 const PARENT = "ovl"

@@ -2,7 +2,7 @@
 import { renameSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { rewriteInPlace, writeFileAtomic } from "../host/atomic-files.ts"
+import { rewriteInPlace, writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { makeRoom } from "./log-budget.ts"
 import type { CommandExit, CommandState } from "./record.ts"
 

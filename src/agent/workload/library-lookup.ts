@@ -3,7 +3,7 @@ import { existsSync, realpathSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { asksDnsFirst } from "../../dns/nsswitch-conf.ts"
 import type { EnterSpec } from "../../model/workloads/workload.ts"
-import { readTextIfExists } from "../host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { enterCommand } from "./enter.ts"
 import { NSCD_DIRECTORY, NSSWITCH_CONF } from "./etc-mounts.ts"
 

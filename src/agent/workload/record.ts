@@ -19,7 +19,7 @@ import { routesSchema } from "../../model/endpoints/endpoint.ts"
 import { portMappingSchema } from "../../model/ports/port-mapping-schema.ts"
 import { localName, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workloads/workload.ts"
-import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { statsOf } from "../host/damaged-files.ts"
 
 /** The start time (clock ticks since boot) tells a reused pid apart. */

@@ -1,7 +1,7 @@
 /** The user that a workload's command runs as, from the host's /etc/passwd and /etc/group, as `docker run --user` reads them. */
 import { OvlError } from "../../base/errors.ts"
 import type { WorkloadUser } from "../../model/workloads/workload.ts"
-import { readTextIfExists } from "../host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { outerId } from "../../linux/host/user-namespace.ts"
 
 export interface UserFiles {

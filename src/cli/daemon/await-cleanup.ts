@@ -3,7 +3,7 @@
  * must not handle a request afterwards.
  */
 import { existsSync } from "node:fs"
-import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { cleanUpFailureFile, pidFile, runningDaemon } from "../../agent/host/run-dir.ts"
 import { OvlError } from "../../base/errors.ts"
 import { pidAlive } from "../../linux/process/process.ts"

@@ -3,7 +3,7 @@ import { existsSync, readlinkSync, readFileSync, realpathSync, rmSync, writeFile
 import { CONFIG_PATH, UNIT_NAME, UNIT_PATH } from "../../linux/host/installed-service.ts"
 import { setStandardUmask } from "../../linux/files/umask.ts"
 import { basename, dirname, join } from "node:path"
-import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { compiledProgram } from "../../linux/process/self-command.ts"
 import { isPresharedToken } from "../../model/nodes/tokens.ts"

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto"
 import { chmodSync, existsSync, lstatSync, mkdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { readTextIfExists, writeFileAtomic, writeLinkAtomic } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists, writeFileAtomic, writeLinkAtomic } from "../../linux/files/atomic-files.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"

@@ -2,7 +2,7 @@
 import { lstatSync, mkdirSync, readlinkSync, rmSync } from "node:fs"
 import { setStandardUmask } from "../../linux/files/umask.ts"
 import { dirname, join } from "node:path"
-import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
+import { writeLinkAtomic } from "../../linux/files/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { INTEGRATIONS } from "../../plugins/containers/integrations.ts"

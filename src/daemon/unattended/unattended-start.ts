@@ -4,7 +4,7 @@
  */
 import { rmSync } from "node:fs"
 import { networkInterfaces } from "node:os"
-import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { writeFileAtomic } from "../../linux/files/atomic-files.ts"
 import { type BootstrapOptions, type BootstrapResult, bootstrap } from "../../agent/host/bootstrap.ts"
 import { waitReasonFile } from "../../agent/host/run-dir.ts"
 import { refuseSecondFounding } from "../../agent/host/service-cluster.ts"

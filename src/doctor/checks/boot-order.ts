@@ -1,6 +1,6 @@
 /** Checks that systemd starts managers of containers and guests after ovl, and guards an attached host. */
 import { existsSync } from "node:fs"
-import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN } from "../../agent/host/unit-names.ts"
 import { type Check, ok, skipped, warning } from "../check.ts"
 import { outputOf } from "../host-programs.ts"

@@ -3,7 +3,7 @@
  */
 import { readdirSync } from "node:fs"
 import { join } from "node:path"
-import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { tryOr } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"

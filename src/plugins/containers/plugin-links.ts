@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs"
 import type { Component } from "../../agent/components.ts"
-import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
+import { writeLinkAtomic } from "../../linux/files/atomic-files.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { isInstalled, type NetworkFiles } from "./network-files.ts"

@@ -4,11 +4,12 @@
  * of the folder when it lists plugins, but follows a link only when the plugin is named (Scan and Plugin in moby's
  * pkg/plugins/discovery.go).
  */
-import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs"
+import { mkdirSync, rmSync } from "node:fs"
 import { basename, dirname, join } from "node:path"
 import * as z from "zod"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { writeLinkAtomic } from "../../linux/files/atomic-files.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { withTimeout } from "../../linux/runtime/system-clock.ts"
 
@@ -54,10 +55,7 @@ export function servePlugin(path: string, handler: PluginHandler, log: Log): { c
   } finally {
     process.umask(umask)
   }
-  const link = `${path}.new`
-  rmSync(link, { force: true })
-  symlinkSync(join("..", basename(path)), link)
-  renameSync(link, path)
+  writeLinkAtomic(path, join("..", basename(path)))
   return {
     close: () => {
       rmSync(path, { force: true })

@@ -5,7 +5,7 @@
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, rmSync } from "node:fs"
 import { basename, dirname, join } from "node:path"
-import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
+import { writeLinkAtomic } from "../../linux/files/atomic-files.ts"
 import { tryOr } from "../../base/errors.ts"
 import { isNamespace, listNamespaces, sameNamespace } from "../../linux/namespaces.ts"
 import { parentOf } from "../../linux/process/process.ts"

@@ -1,6 +1,6 @@
 /** Detects the installed Podman's version and network backend. */
 import { readdirSync } from "node:fs"
-import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists } from "../../linux/files/atomic-files.ts"
 import { tryOr } from "../../base/errors.ts"
 import { isReleaseAtLeast } from "../../base/version.ts"
 

@@ -1,7 +1,7 @@
 /** Remembers files and directories, so that a failed join can be reverted. */
 import { chmodSync, existsSync, lstatSync, readFileSync, readlinkSync, rmSync } from "node:fs"
 import { dirname } from "node:path"
-import { writeFileAtomic, writeLinkAtomic } from "../../../agent/host/atomic-files.ts"
+import { writeFileAtomic, writeLinkAtomic } from "../../../linux/files/atomic-files.ts"
 import { tryOr } from "../../../base/errors.ts"
 import { removeDirectories } from "../../install/installed-files.ts"
 

@@ -13,7 +13,7 @@ import {
 } from "node:fs"
 import { dirname } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { dataDisk, type DiskWrite, type Step, writeNow } from "../../linux/files/disk-thread.ts"
+import { dataDisk, type DiskWrite, type Step, writeNow } from "./disk-thread.ts"
 
 /**
  * Writes a temporary file, syncs and renames it, and syncs the directory, without which the rename is not durable.
