@@ -12,6 +12,10 @@ let input = ""
 function serve(port: number, word: string): void {
   const socket = createSocket("udp4")
   socket.on("message", (_, from) => socket.send(word, from.port, from.address))
+  // Bun reports the ICMP error for an answer whose client has no socket, as another node's probe of the port has none.
+  socket.on("error", (error: NodeJS.ErrnoException) => {
+    if (error.code !== "ECONNREFUSED") throw error
+  })
   socket.bind(port, () => process.stdout.write("listens\n"))
 }
 
