@@ -24,6 +24,8 @@ import { until } from "../../../test/support/wait.ts"
 
 const S1 = "a".repeat(64)
 const S2 = "b".repeat(64)
+const PUBLIC = "c".repeat(64)
+const PUBLIC_CLIENT = { id: PUBLIC, name: "c", address: "1.2.3.4", role: "client", voter: false, peerAddress: null }
 const where = { clock: systemClock, random: systemRandom, log: silentLog, kernel: { observeMarked: () => null } }
 const secret = { passphrase: "correct horse" }
 
@@ -51,6 +53,7 @@ beforeAll(async () => {
     operations: [
       put(recordKey("nodes", S2), other),
       put(nodeAddressKey(other.address), S2),
+      put(recordKey("nodes", PUBLIC), { ...other, ...PUBLIC_CLIENT }),
       { op: "put", key: "kv/a", value: new Uint8Array([7]) },
     ],
   })
@@ -104,7 +107,7 @@ test("the store is that cluster again: one server, a higher epoch and revision, 
   expect(readRecord(store, "nodes", S2)).toMatchObject({ state: "member", voter: false, peerAddress: null })
   expect(store.get("kv/a")).toMatchObject({ value: new Uint8Array([7]) })
   expect(readRecord(store, "nodes", S1)).toMatchObject({ address: "127.0.0.9", peerAddress: "127.0.0.9:9" })
-  expect(store.leases().map(({ id }) => id.slice(-1))).toEqual(["a", "b"])
+  expect(store.leases().map(({ id }) => id.slice(-1))).toEqual(["a", "b", "c"])
   // Restored keys get a much higher revision, so that a blocking query with an index of the lost cluster returns.
   expect(store.get("kv/a")!.modRevision).toBeGreaterThan(1_000_000)
   expect(store.get("kv/restore")).toBe(undefined)
@@ -140,6 +143,14 @@ test("the restored server does not take the address of another node", async () =
   expect(found).toEqual([S2, "127.0.0.51"])
 })
 
+test("a node with a public address requires the tunnel, whatever the backup has", async () => {
+  await restore()
+  const { store } = await openEmbeddedStore({ ...where, dir: dataDir, self: S1, joined: false })
+  const [ofPublic, ofPrivate] = [PUBLIC, S2].map((id) => readRecord(store, "nodes", id)?.preferTunnel)
+  await store.close()
+  expect({ ofPublic, ofPrivate }).toEqual({ ofPublic: true, ofPrivate: undefined })
+})
+
 test("the tokens and nodes that return are logged, and are a warning for a day", async () => {
   const logged: string[] = []
   await restore({ log: { ...silentLog, warn: (message) => void logged.push(message) } })
@@ -158,7 +169,7 @@ test("the tokens and nodes that return are logged, and are a warning for a day",
   await store.close()
   expect(atOnce.map((text) => text.replace(/.* back /, ""))).toEqual([
     `tokens: ${tokenId} ("ci", client)`,
-    "nodes: s2 (server)",
+    "nodes: c (administrator), s2 (server)",
   ])
   expect([logged.slice(0, 2), nextDay, revoked]).toEqual([atOnce, [], atOnce.slice(1)])
 })

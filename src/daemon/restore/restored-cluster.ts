@@ -29,6 +29,7 @@ import { formatAddress, parseAddress } from "../../transport/address.ts"
 import { recordKey } from "../../model/resources.ts"
 import { serverRecords } from "../../cluster/nodes/node-records.ts"
 import { FORMER_SERVERS_MAX, formerServer } from "../../cluster/servers/recovery.ts"
+import { isPublicAddress } from "../../model/nodes/node-addresses.ts"
 
 /** Largest number of operations in one transaction. */
 const OPERATIONS_AT_ONCE = 256
@@ -51,8 +52,9 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
     remove(`${KV_PREFIX}restore`),
     put(CLUSTER_KEY, address === self.address ? cluster : withFormerServers(store, cluster, now)),
   ]
-  for (const node of allRecords(store, "nodes")) {
-    if (node.state !== "member") continue
+  for (const saved of allRecords(store, "nodes")) {
+    if (saved.state !== "member") continue
+    const node = withSafePaths(saved)
     // Consul sessions end with their node, so each node gets one lease period to reconnect.
     const lease = nodeLease(node.id)
     await store.grantLease(lease, NODE_LEASE_TTL_MS)
@@ -61,10 +63,19 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
     if (node.id === self.id) operations.push(...moveNode(store, node, address))
     else if (node.role === "server")
       operations.push(put(recordKey("nodes", node.id), { ...node, voter: false, peerAddress: null }))
+    else if (node !== saved) operations.push(put(recordKey("nodes", node.id), node))
   }
   for (let at = 0; at < operations.length; at += OPERATIONS_AT_ONCE)
     await store.transact({ operations: operations.slice(at, at + OPERATIONS_AT_ONCE) })
   await skipAllocations({ store, transactions: new OptimisticTransactions(store, systemClock) })
+}
+
+/**
+ * Makes a node with a public address require the tunnel until it reports its own choice. Its record in a backup may be
+ * from a time when it sent clear text.
+ */
+function withSafePaths(node: NodeRecord): NodeRecord {
+  return isPublicAddress(node.address) && !node.preferTunnel ? { ...node, preferTunnel: true } : node
 }
 
 /**
