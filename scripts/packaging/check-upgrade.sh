@@ -41,12 +41,18 @@ peers=$(ask status | awk -F '"' '/^      "node"/ { node = $4 } /^      "kind": "
 if [ -z "$peers" ] || is_off prefer-tunnel; then exit 0; fi
 
 # A dry run that makes a network secure asks each of its nodes for WireGuard.
-lacking=$(ask network ls --all-tenants | awk -F '"' '/^    "name"/ { name = $4 } /^    "tenant"/ { print name, $4 }' |
+errors=$(ask network ls --all-tenants | awk -F '"' '/^    "name"/ { name = $4 } /^    "tenant"/ { print name, $4 }' |
   while read -r network tenant; do
     ask export "$network" --tenant "$tenant" | sed '1s/$/"name":"upgrade-check",/; 3s/{/{"secure":true,/' |
-      ask apply - --dry-run --adopt --tenant "$tenant"
-  done | sed -n 's/.*\(WireGuard is missing on [^"]*\).*/\1/p' | head -n 1)
+      ask apply - --dry-run --adopt --tenant "$tenant" | tr -d '\n' |
+      sed -n "s/.*\"error\": *{[^}]*\"message\": *\"\([^\"]*\).*/$network \1\n/p"
+  done)
+lacking=$(echo "$errors" | sed -n 's/.*\(WireGuard is missing on .*\)/\1/p' | head -n 1)
 [ -z "$lacking" ] || refuse "$lacking" 'install the package wireguard-go there'
+[ -z "$errors" ] || echo "$errors" | while read -r network error; do
+  echo "warning: network $network moves to the tunnel, and cannot be checked for that: ${error##*: };" \
+    'run `ovl doctor` on its nodes, and install wireguard-go where WireGuard is missing' >&2
+done
 
 for peer in $peers; do
   view=$(ask node inspect "$peer")

@@ -18,7 +18,7 @@ function verdicts({ machine, program }: TestNode, config = "") {
   machine.sh(`echo '${config}' >/etc/ovl/config.yaml`)
   const verdictOf = (words: string[]) => {
     const { status, stderr } = machine.try(words)
-    return `${status === 0 ? "passed" : "refused"}: ${/WireGuard is missing on \w+|UDP port 4794 of \w+/.exec(stderr) ?? ""}`
+    return `${status === 0 ? "passed" : "refused"}: ${/WireGuard is missing on \w+|its MTU is fixed|UDP port 4794 of \w+/.exec(stderr) ?? ""}`
   }
   return [
     verdictOf([...ovlCommand(), "install", "serve", "--dry-run"]),
@@ -83,4 +83,14 @@ describeWithRelease(LAST_RELEASE)(`public hosts of ${LAST_RELEASE} that send cle
         expect(verdicts(a, "prefer-tunnel: false")).toEqual(both("passed: "))
       }),
   )
+
+  test("get a warning if a fixed MTU keeps their WireGuard from being checked", () =>
+    withOldCluster(async (a, b) => {
+      for (const node of [a, b]) node.ovl(`rm --force ${node.name}`)
+      a.ovl("network rm red")
+      a.ovl("network create red --mtu 1450")
+      for (const node of [a, b]) node.ovl(`run -d --network red --name ${node.name}`)
+      await untilPair(a, b, "vxlan")
+      expect(verdicts(a)).toEqual(both("passed: its MTU is fixed"))
+    }))
 })

@@ -36,7 +36,10 @@ export async function checkUpgrade({ runDir, acceptsClearText, lacksFallback }: 
   checkUpgradePath(nodes, status.node.name)
   const peers = acceptsClearText ? [] : peersToEncrypt(nodes, status)
   if (peers.length === 0) return []
-  await checkWireguard(client)
+  return [...(await checkWireguard(client)), ...(await checkPorts(peers, status, lacksFallback))]
+}
+
+async function checkPorts(peers: readonly NodeView[], status: StatusView, lacksFallback: boolean): Promise<Finding[]> {
   const isOpen = await Promise.all(
     peers.map((peer) => (peer.tunnel ? isReached(peer, status) : isPortOpen(peer.address))),
   )
@@ -54,8 +57,12 @@ function peersToEncrypt(nodes: readonly NodeView[], { node, paths = [] }: Status
   return isPublicAddress(node.address) ? nodes.filter(({ name }) => plain.has(name)) : []
 }
 
-/** A dry run that makes a network secure asks each of its nodes for WireGuard. Its other refusals do not matter here. */
-async function checkWireguard(client: Client): Promise<void> {
+/**
+ * Asks the nodes of each network for WireGuard, by a dry run that makes the network secure. Returns a warning for each
+ * dry run that fails before every node has answered, as it does for a fixed MTU that the tunnel cannot carry.
+ */
+async function checkWireguard(client: Client): Promise<Finding[]> {
+  const warnings: Finding[] = []
   for (const { name, tenant, secure } of await client.of("*").list("networks")) {
     if (secure) continue
     const tryChange = async (ofTenant: Client) => {
@@ -64,9 +71,15 @@ async function checkWireguard(client: Client): Promise<void> {
       await ofTenant.applyFile({ name: "upgrade-check", networks: secured, adopt: true, dryRun: true })
     }
     const error = await tryChange(client.of(tenant)).then(() => null, asOvlError)
-    if (error?.code === "tunnel_missing")
-      throw refusal(error.message.split(": ").at(-1)!, "install the package wireguard-go there")
+    if (error === null) continue
+    const why = error.message.split(": ").at(-1)!
+    if (error.code === "tunnel_missing") throw refusal(why, "install the package wireguard-go there")
+    warnings.push({
+      message: `network ${name} moves to the tunnel, and cannot be checked for that: ${why}`,
+      hint: "run `ovl doctor` on its nodes, and install wireguard-go where WireGuard is missing",
+    })
   }
+  return warnings
 }
 
 /** Whether the tunnel that the peer has already is not known to lack a direct path. */
