@@ -1,5 +1,3 @@
-/** Implements `Kernel` for the real kernel, by netlink, namespaces, /proc/sys and iptables. */
-import { tryOr } from "../base/errors.ts"
 import { VXLAN_PORT } from "../base/limits.ts"
 import type {
   FirewallState,
@@ -29,24 +27,9 @@ import { linuxRouterNamespaces } from "./routing/linux-router-namespaces.ts"
 import { linuxDaemonNamespaces } from "./namespaces/daemon-namespaces.ts"
 import { ensureGuest, guestLinks, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
-import {
-  IDENTIFIED_NAMESPACES_MAX,
-  readInterface,
-  readWorkload,
-  WorkloadInterfaces,
-} from "./observe/workload-interfaces.ts"
-import { nullOnErrno } from "../linux/errno.ts"
+import { readInterface, readWorkload, WorkloadInterfaces } from "./observe/workload-interfaces.ts"
 import { readInterfaceCounters } from "../linux/net/interfaces.ts"
-import { listPids } from "../linux/process/descriptors.ts"
-import {
-  deleteNamespace,
-  pinNamespaceOf,
-  isNamespace,
-  type NamespaceId,
-  namespaceId,
-  namespaceIdAt,
-  SpareNamespace,
-} from "../linux/namespaces.ts"
+import { deleteNamespace, pinNamespaceOf, SpareNamespace } from "../linux/namespaces.ts"
 import type { Family } from "../model/addresses/ip.ts"
 import type { Vpn } from "../model/routing/vpn.ts"
 import { readVpn } from "./routing/vpns.ts"
@@ -124,6 +107,7 @@ import { moveToSecureTransit } from "./services/ports/moved-connections.ts"
 import { readSidePrefixes } from "./routing/side-routes.ts"
 import { Keeper } from "./firewall/keeper.ts"
 import type { Problem } from "../model/problem.ts"
+import { NamespaceIdentities, namespaceHolders } from "./namespaces/identities.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -200,8 +184,7 @@ export class LinuxKernel implements Kernel {
     this.inherited.open()
   })
   private watching: LinuxKernelWatch | null = null
-  /** The namespace's identity for each path that `identify` has found to be a network namespace. */
-  private readonly identified = new Map<NamespacePath, string>()
+  private readonly identities = new NamespaceIdentities()
 
   /** Uses the network namespace of this thread. Errors: `not_permitted` on the first change without root. */
   constructor(options: LinuxKernelOptions) {
@@ -266,27 +249,10 @@ export class LinuxKernel implements Kernel {
   }
 
   identify(netns: NamespacePath): string | null {
-    if (netns === HOST_NAMESPACE) return idText(namespaceId())
-    const known = this.identified.get(netns)
-    const found = nullOnErrno(["EACCES"], () => namespaceIdAt(netns))
-    const id = found && idText(found)
-    // An unchanged inode is still the same namespace, so the check of its type is skipped.
-    if (id !== null && id === known) return id
-    this.identified.delete(netns)
-    if (id === null || !isNamespace(netns)) return null
-    if (this.identified.size >= IDENTIFIED_NAMESPACES_MAX) this.identified.clear()
-    this.identified.set(netns, id)
-    return id
+    return this.identities.identify(netns)
   }
 
-  namespaceHolders(): ReadonlyMap<string, number> {
-    const holders = new Map<string, number>()
-    for (const pid of listPids()) {
-      const id = tryOr(null, () => namespaceIdAt(`/proc/${pid}/ns/net`))
-      if (id) holders.getOrInsert(idText(id), pid)
-    }
-    return holders
-  }
+  readonly namespaceHolders = namespaceHolders
 
   pinNamespace(pid: number, netns: NamespacePath): void {
     deleteNamespace(netns)
@@ -512,10 +478,6 @@ export class LinuxKernel implements Kernel {
     this.inherited.close()
     this.namespaces.close()
   }
-}
-
-function idText({ dev, ino }: NamespaceId): string {
-  return `${dev}:${ino}`
 }
 
 /** Sets `lo` up in this thread's network namespace. */

@@ -1,6 +1,6 @@
 /** A target of ebtables as an expression of nf_tables, as ebtables-nft writes it (net/netfilter/nft_compat.c). */
-import { type Attribute, bytes, number, text } from "./nfnetlink.ts"
 import { expression, hostOrder } from "./nft-rules.ts"
+import { type Attribute, bytes, number, text } from "./nf-attributes.ts"
 
 const EBT_ACCEPT = 0xffff_ffff
 /** The layout of `struct ebt_nat_info` (include/uapi/linux/netfilter_bridge/ebt_nat.h), which begins with the MAC. */

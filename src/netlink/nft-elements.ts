@@ -2,22 +2,18 @@
  * Writes and reads the elements of nf_tables sets and maps. Keys and values are in hexadecimal; a set's value is empty.
  */
 import type { Steps } from "../base/steps.ts"
+import { GET_ELEMENT, type NetfilterSocket, NEW_ELEMENT, type NftChange, nftType } from "./nfnetlink.ts"
+import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
 import {
   attributeList,
   attributesOf,
   bytes,
   encodeAttributes,
-  GET_ELEMENT,
   nested,
-  type NetfilterSocket,
-  NEW_ELEMENT,
-  type NftChange,
-  nftType,
   number,
   text,
   wideNumber,
-} from "./nfnetlink.ts"
-import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
+} from "./nf-attributes.ts"
 
 /** The elements of sets and maps, by the name of the set or map and then by the element's key. */
 export type MapElements = Map<string, Map<string, string>>

@@ -1,6 +1,7 @@
 /** Encodes the steps of an nf_tables transaction that create sets and maps. */
-import { bytes, nested, NEW_SET, type NftChange, number, text, wideNumber } from "./nfnetlink.ts"
+import { NEW_SET, type NftChange } from "./nfnetlink.ts"
 import { typeofNote } from "./nft-typeof.ts"
+import { bytes, nested, number, text, wideNumber } from "./nf-attributes.ts"
 
 const NFT_SET_MAP = 0x8
 const NFT_SET_TIMEOUT = 0x10

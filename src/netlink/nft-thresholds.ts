@@ -1,6 +1,6 @@
 /** Expressions of nf_tables that compare a number in host order with a lower bound. */
-import type { Attribute } from "./nfnetlink.ts"
 import { COMPARE, compare, type Field, hostOrder, load, REGISTER_0, toNetworkOrder } from "./nft-rules.ts"
+import type { Attribute } from "./nf-attributes.ts"
 
 const NS_PER_MS = 1_000_000n
 /** The kernel's clock counts nanoseconds in 63 bits, and so ends in the year 2262. */

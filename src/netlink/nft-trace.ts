@@ -5,7 +5,8 @@
  */
 import { tryOr } from "../base/errors.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
-import { attributesOf, FAMILY_INET, NetfilterSocket, type NftChange, readString } from "./nfnetlink.ts"
+import { FAMILY_INET, NetfilterSocket, type NftChange } from "./nfnetlink.ts"
+import { attributesOf, readString } from "./nf-attributes.ts"
 
 const NFNLGRP_NFTRACE = 9
 /** The attribute numbers of enum nft_trace_attributes (include/uapi/linux/netfilter/nf_tables.h). */

@@ -18,18 +18,12 @@ import type { AntiSpoofState, FirewallState } from "../../src/model/kernel/firew
 import type { GuestState } from "../../src/model/endpoints/guest.ts"
 import { parsePortMapping } from "../../src/model/ports/port-mapping.ts"
 import type { NetlinkSocket } from "../../src/netlink/index.ts"
-import {
-  attributesOf,
-  encodeAttributes,
-  NEW_RULE,
-  NEW_TABLE,
-  NetfilterSocket,
-  type NftChange,
-} from "../../src/netlink/nfnetlink.ts"
-import { commentText } from "../../src/netlink/nft-rules.ts"
+import { NEW_RULE, NEW_TABLE, NetfilterSocket, type NftChange } from "../../src/netlink/nfnetlink.ts"
 import { gatewayTables, listenerTables } from "../../src/plugins/containers/names/dns-tables.ts"
 import RECORDED from "./testdata/firewall-rules.json"
 import { OwnedTable } from "../../src/kernel/tables/owned-table.ts"
+import { attributesOf, encodeAttributes } from "../../src/netlink/nf-attributes.ts"
+import { commentText } from "../../src/netlink/nft-changes.ts"
 
 const NOWHERE = "/nonexistent/netns"
 const MAPPINGS = [

@@ -16,9 +16,10 @@ import type { RulesState } from "../../src/model/rules/tables.ts"
 import type { ServicePortsState } from "../../src/model/services/ports.ts"
 import type { ServicesState } from "../../src/model/services/tables.ts"
 import { transitOf } from "../../src/model/services/transit.ts"
-import { encodeAttributes, GET_ELEMENT, GET_RULE, GET_TABLE, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
+import { GET_ELEMENT, GET_RULE, GET_TABLE, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot, describeUnless, notInstalled } from "../support/needs.ts"
+import { encodeAttributes } from "../../src/netlink/nf-attributes.ts"
 
 const ADDRESS = "10.65.10.2"
 const PORT = { device: "veth2", mac: "02:42:0a:41:0a:02", addresses: [ADDRESS] }

@@ -9,11 +9,12 @@ import { newRule } from "../../src/cluster/rules/rules.ts"
 import type { ClusterState, Change } from "../../src/model/cluster-state.ts"
 import type { RuleRecord } from "../../src/model/rules/rule.ts"
 import { ruleSettings } from "../../src/model/rules/settings.ts"
-import { encodeAttributes, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
+import { NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 import { clusterStateOf, endpointRecord, NODE_1, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { NetworkRules } from "../../src/overlay/network-rules.ts"
 import { TestHost } from "../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { encodeAttributes } from "../../src/netlink/nf-attributes.ts"
 
 /** 64 ranges, with a gap of one port and with wider ones. */
 const RANGES = ["80", "82", ...Array.from({ length: 62 }, (_, at) => `${1_000 + 10 * at}-${1_003 + 10 * at}`)]

@@ -5,18 +5,11 @@
  */
 import { readFileSync } from "node:fs"
 import { close } from "../../src/linux/libc.ts"
-import {
-  bytes,
-  encodeAttributes,
-  FAMILY_IPV4,
-  NetfilterSocket,
-  nested,
-  number,
-  SUBSYSTEM_CONNTRACK,
-} from "../../src/netlink/nfnetlink.ts"
+import { FAMILY_IPV4, NetfilterSocket, SUBSYSTEM_CONNTRACK } from "../../src/netlink/nfnetlink.ts"
 import { forceReceiveBuffer, MSG_DONTWAIT, recv, send } from "../../src/linux/net/sockets.ts"
 import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
 import { openNetlink } from "../../src/netlink/socket.ts"
+import { bytes, encodeAttributes, nested, number } from "../../src/netlink/nf-attributes.ts"
 
 const NEW = SUBSYSTEM_CONNTRACK << 8
 const DELETE = (SUBSYSTEM_CONNTRACK << 8) | 2

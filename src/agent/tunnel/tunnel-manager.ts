@@ -2,7 +2,7 @@
  * Runs the node's tunnel while the cluster needs it (`clusterUsesTunnel`), and reports its keys to the cluster. While
  * no tunnel is needed, the manager has no timer, socket or kernel object.
  */
-import { aligned, type Clock, sleep, Timer } from "../../base/clock.ts"
+import { sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Measure } from "../../base/measures.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
@@ -43,6 +43,7 @@ import { Tunnel } from "./tunnel.ts"
 import type { RequestAnswer, RequestParams } from "../../model/diagnostics/requests.ts"
 import { transitOf } from "../../model/services/transit.ts"
 import type { Problem } from "../../model/problem.ts"
+import { PassLoop } from "./pass-loop.ts"
 
 /** The time to the next reconcile of the tunnel after a failed one. It doubles up to the maximum. */
 const RETRY_MIN_MS = 200
@@ -483,43 +484,5 @@ export class TunnelManager {
   #repaired(objects: readonly string[]): void {
     const findings = objects.map((object) => ({ object, expected: "as ovl made it", found: "missing or changed" }))
     emitRepairEvents({ findings, plan: "" }, this.#deps.events)
-  }
-}
-
-/** Runs a task, never twice at once: on request, and again after the milliseconds that it returns, unless null. */
-class PassLoop {
-  readonly #clock: Clock
-  readonly #timer: Timer
-  readonly #pass: () => Promise<number | null>
-  #last: Promise<void> = Promise.resolve()
-  #isQueued = false
-
-  /** `pass` must not reject. */
-  constructor(clock: Clock, pass: () => Promise<number | null>) {
-    this.#clock = clock
-    this.#timer = new Timer(clock, () => this.run())
-    this.#pass = pass
-  }
-
-  /**
-   * Requests a reconcile, and resolves after a reconcile that began after the call. Requests that wait together share a
-   * reconcile.
-   */
-  run(): Promise<void> {
-    if (this.#isQueued) return this.#last
-    this.#isQueued = true
-    this.#last = this.#last.then(async () => {
-      this.#isQueued = false
-      this.#timer.cancel()
-      const nextMs = this.#timer.isClosed ? null : await this.#pass()
-      if (nextMs !== null) this.#timer.set(aligned(this.#clock, nextMs))
-    })
-    return this.#last
-  }
-
-  /** Resolves when no reconcile runs any more. */
-  close(): Promise<void> {
-    this.#timer.close()
-    return this.#last
   }
 }

@@ -6,7 +6,7 @@ import { type Family, familyOf, ipBytes, parseIp, parseSubnet } from "../../mode
 import { BRIDGE_NAME, RESPONDER_NAME, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { AntiSpoofPort, AntiSpoofState, RouterPort } from "../../model/kernel/firewall.ts"
 import { isWithin } from "../../model/routing/settings.ts"
-import { deviceNameBytes, type Field, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
+import { deviceNameBytes, type Field } from "../../netlink/nft-rules.ts"
 import type { SetKey } from "../../netlink/nft-sets.ts"
 import {
   ADDRESS_FIELDS,
@@ -34,6 +34,7 @@ import { ACCEPT, DROP, type Match, type FirewallRule, rule } from "../firewall/r
 import { ETHERTYPE } from "../../packets/fields.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import { CONSUL_PORT } from "../../model/networks/consul-mode.ts"
+import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-changes.ts"
 
 type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers" | "hairpins"
 

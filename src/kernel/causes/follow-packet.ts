@@ -1,9 +1,9 @@
 /** Follows a packet through the hooks of a ruleset, without sending it. Pure. */
 import { familyOf } from "../../model/addresses/ip.ts"
 import { afterTranslation, type SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import type { PacketFields } from "./nft-matches.ts"
 import type { Chain, ChangingRule, Drop, Dropper, Ruleset } from "./nft-verdict.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const HOOKS = {
   input: ["ingress", "prerouting", "input"],

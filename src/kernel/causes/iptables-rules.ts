@@ -3,9 +3,9 @@
  * shows neither iptables-legacy nor the arguments of matches such as `-m conntrack`. Pure.
  */
 import { type Family, parseIp } from "../../model/addresses/ip.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import type { SavedTables } from "../firewall/iptables.ts"
 import type { Chain, Listing, Statement } from "./nft-verdict.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const PRIORITIES: Record<string, number> = { raw: IP_PRIORITY.raw, mangle: IP_PRIORITY.mangle, nat: IP_PRIORITY.dnat }
 const VERDICTS: Record<string, string> = {

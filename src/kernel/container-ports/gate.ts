@@ -6,11 +6,12 @@
  * without ARP and neighbour discovery, unicast packets wait in the kernel's queue for their neighbour.
  */
 import { CONTAINER_EGRESS_IFNAME } from "../../model/kernel/dataplane.ts"
-import { hostOrder, IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { hostOrder } from "../../netlink/nft-rules.ts"
 import { iif, linkKind, memberOf, not, oif, TO_OTHER_HOST } from "../firewall/matches.ts"
 import { DROP, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const OPEN_SET = "open"
 const GATE = { name: "ovl_gate", sets: { [OPEN_SET]: ["iface_index"] } } as const

@@ -12,7 +12,7 @@ import { type PortSources, type TransitPorts, UNLISTED_CHAIN } from "../../model
 import { PAIR_RANGES, TRANSIT_RANGES } from "../../model/services/transit.ts"
 import { FAMILY_INET, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, readElements } from "../../netlink/nft-elements.ts"
-import { type Field, inRange, IP_PRIORITY, verdictByMap } from "../../netlink/nft-rules.ts"
+import { type Field, inRange, verdictByMap } from "../../netlink/nft-rules.ts"
 import type { MapType } from "../../netlink/nft-sets.ts"
 import { PROTOCOL, readUint16, uint16 } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
@@ -21,6 +21,7 @@ import { connectionSaddr, l4proto, originalDaddr, TCP_ANSWER } from "../firewall
 import { ACCEPT, DROP, type FirewallRule, goto, jumpBy, type Match, REJECT_TCP, rule } from "../firewall/rule.ts"
 import { type Contents, NO_CONTENTS, setOf } from "../tables/contents.ts"
 import { ruleComments } from "../tables/table.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const FAMILIES = [4, 6] as const
 const BASE_CHAIN = { name: "published", hook: "forward", priority: IP_PRIORITY.mangle } as const

@@ -16,7 +16,7 @@ import {
 } from "../../model/kernel/edge.ts"
 import { NOT_PUBLIC } from "../../model/nodes/node-addresses.ts"
 import { AZURE_PLATFORM } from "../../model/rules/outside.ts"
-import { type Field, IP_PRIORITY, tagField } from "../../netlink/nft-rules.ts"
+import { type Field, tagField } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
 import { PROBE_MARKS } from "../../packets/forwarding-probe.ts"
 import { addressHex } from "../firewall/conntrack.ts"
@@ -54,6 +54,7 @@ import { FAMILIES, flowSets, HOST_FLOW_KINDS, READ_SET, recordAllowed, recordRef
 import { type Contents, merged, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
 import { PUBLISHED_MAPS, publishedContents } from "./published.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** Names the set of the bridges and addresses from which the filtered and recorded workloads send. */
 export const sourcesSet = (family: Family) => `sources${family}`

@@ -46,6 +46,7 @@ import { EXCLUDE, FAMILIES, flowSet, IS_EXCLUDED, IS_FIRST } from "../flows/tabl
 import { IS_SWAPPED } from "../rules/connection-chains.ts"
 import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "../rules/marks.ts"
 import type { Table } from "../tables/table.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 export const HANDOVER_TABLE = "ovl_handover"
 export const handedSet = (family: Family) => `handed${family}`
@@ -124,8 +125,8 @@ export function handoverTable(): Table {
     chains: [
       { name: "approve", hook: "forward", priority: PRIORITY, rules: approvals() },
       { name: "resets", hook: "forward", priority: PRIORITY + 1, rules: resets() },
-      { name: "skip-flows", hook: "postrouting", priority: nft.IP_PRIORITY.filter - 1, rules: returns() },
-      { name: "tag-skipped", hook: "postrouting", priority: nft.IP_PRIORITY.filter + 1, rules: [TAG_RETURNED] },
+      { name: "skip-flows", hook: "postrouting", priority: IP_PRIORITY.filter - 1, rules: returns() },
+      { name: "tag-skipped", hook: "postrouting", priority: IP_PRIORITY.filter + 1, rules: [TAG_RETURNED] },
     ],
   }
 }

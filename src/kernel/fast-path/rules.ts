@@ -52,6 +52,7 @@ import {
   type Role,
   type TcpField,
 } from "./handover.ts"
+import type { BaseChain } from "../../netlink/nft-changes.ts"
 
 /** The values that are constants in the rules of one network's fast path table. */
 export interface Settings {
@@ -131,7 +132,7 @@ export function baseTable(isClosed: boolean, vxlan = VXLAN_NAME): Table {
   return { family: "netdev", name: FAST_PATH_NAME, endsWithProcess: true, sets, maps, expiringSets, chains }
 }
 
-function hooksOf(device: string, isClosed: boolean): nft.BaseChain[] {
+function hooksOf(device: string, isClosed: boolean): BaseChain[] {
   const ingress = { name: ingressChain(device), hook: "ingress", device, priority: 0 } as const
   return isClosed ? [ingress, { ...ingress, name: egressChain(device), hook: "egress" }] : [ingress]
 }

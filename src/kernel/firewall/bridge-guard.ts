@@ -5,11 +5,11 @@
  */
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import type { Chain } from "../tables/table.ts"
 import { ctState, daddr, dport, iif, markBit, not, oif, saddr } from "./matches.ts"
 import { ACCEPT, type Action, DROP, type FirewallRule, rule, setMarkBits } from "./rule.ts"
 import { containerRange, JUDGED_BIT, NEIGHBOUR_DISCOVERY } from "./rules.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
 const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)

@@ -3,10 +3,10 @@
  * saved `nft list ruleset` with it does not load. This file does no I/O.
  */
 import type { FirewallState } from "../../model/kernel/firewall.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import type { Table } from "../tables/table.ts"
 import { BRIDGED_SETS, IS_BRIDGED, markBit, network } from "./matches.ts"
 import { rule, setMarkBits } from "./rule.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** Such a packet has this bit in its mark while it passes the table `filter`. */
 export const BRIDGED_BIT = 0x0400_0000

@@ -9,20 +9,16 @@ import { familyOf, type Ip, parseIp, parseSubnet, subnetContains } from "../../m
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import { NLM_F_CREATE, NLM_F_EXCL } from "../../netlink/constants.ts"
+import { FAMILY_IPV4, FAMILY_IPV6, NetfilterSocket, SUBSYSTEM_CONNTRACK, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import {
   type Attribute,
   attributeList,
   attributeOf,
   attributesOf,
   bytes,
-  FAMILY_IPV4,
-  FAMILY_IPV6,
-  NetfilterSocket,
   nested,
   number,
-  SUBSYSTEM_CONNTRACK,
-  UNSUPPORTED,
-} from "../../netlink/nfnetlink.ts"
+} from "../../netlink/nf-attributes.ts"
 
 /** After a change of more published ports than this, all connections are listed once instead of once for each port. */
 const FILTERED_LISTS_MAX = 8

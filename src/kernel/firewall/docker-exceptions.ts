@@ -8,22 +8,14 @@
 import type { Family } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
-import {
-  attributesOf,
-  bytes,
-  DELETE_RULE,
-  GET_RULE,
-  NetfilterSocket,
-  type NftChange,
-  text,
-  readString,
-} from "../../netlink/nfnetlink.ts"
-import { commentText, newRule } from "../../netlink/nft-rules.ts"
+import { DELETE_RULE, GET_RULE, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
 import { FROM_TRANSIT } from "../services/ports/rules.ts"
 import { hairpinRules } from "./hairpin.ts"
 import { ctState } from "./matches.ts"
 import { nfFamilyOf, RULE } from "./nft-backend.ts"
 import { ACCEPT, rule, toNetlink } from "./rule.ts"
+import { attributesOf, bytes, text, readString } from "../../netlink/nf-attributes.ts"
+import { commentText, newRule } from "../../netlink/nft-changes.ts"
 
 const TABLE = "docker-bridges"
 const CHAIN = "filter-FORWARD"

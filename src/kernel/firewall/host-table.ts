@@ -17,8 +17,8 @@ import { DROP, rule, toText, ACCEPT } from "./rule.ts"
 import { dport, not, l4proto } from "./matches.ts"
 import { NODE_SETS, nodeElements, vxlanRules } from "./vxlan-filter.ts"
 import { bridgeGuardChains, bridgeGuardContents } from "./bridge-guard.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { bridgedMarking } from "./bridged-mark.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 export const HOST_TABLE = "ovl"
 

@@ -7,7 +7,6 @@ import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { transitMarkChains } from "../services/ports/rules.ts"
 import { compareContents, contentChanges, type Contents, NO_CONTENTS } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
@@ -22,6 +21,7 @@ import { LOOPBACK_GUARD } from "./rules.ts"
 import { sourceFilterChain } from "./source-filter.ts"
 import { NODE_SETS, nodeElements } from "./vxlan-filter.ts"
 import { bridgedMarking } from "./bridged-mark.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const TABLE = { family: "inet", name: "ovl-keep" } as const
 /**

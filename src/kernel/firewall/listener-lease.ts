@@ -7,11 +7,12 @@
  */
 import { LISTENER_LEASE_MS } from "../../base/limits.ts"
 import { type Family, ipBytes } from "../../model/addresses/ip.ts"
-import { IP_PRIORITY, updateSet } from "../../netlink/nft-rules.ts"
+import { updateSet } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import { dport, icmpType, l4proto, memberOf, oif, payload, saddr } from "./matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import { type Action, DROP, type FirewallRule, rule } from "./rule.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** The name of ovl's tables for DNS, in containers and in hidden namespaces. */
 export const DNS_TABLE = "ovl_dns"

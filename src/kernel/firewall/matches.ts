@@ -11,7 +11,6 @@ import {
   lastAddress,
   parseSubnet,
 } from "../../model/addresses/ip.ts"
-import { type Attribute, encodeAttributes } from "../../netlink/nfnetlink.ts"
 import {
   deviceNameBytes,
   equals,
@@ -31,6 +30,7 @@ import {
 import { hasLength, hasReachedTime } from "../../netlink/nft-thresholds.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { DESTINATION_PORT, ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
+import { type Attribute, encodeAttributes } from "../../netlink/nf-attributes.ts"
 
 export const ADDRESS_FIELDS = {
   saddr: { 4: { base: "network", offset: 12, bytes: 4 }, 6: { base: "network", offset: 8, bytes: 16 } },

@@ -10,12 +10,12 @@ import { type GuardResult, type HostMember, MEMBER_TABLE } from "../../model/ker
 import { isHostDevice, HOST_DEVICE_PREFIX } from "../../model/endpoints/host-device.ts"
 import { link, NetlinkSocket } from "../../netlink/index.ts"
 import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
 import { type Chain, ruleComments, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import { containedByRoute } from "../tunnel/contained-subnets.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const DEVICES = { prefix: HOST_DEVICE_PREFIX }
 const FROM_NETWORK = iif(DEVICES)

@@ -1,16 +1,9 @@
 /** Finds the devices whose forwarded IPv6 packets another program accepts with native rules of nf_tables. */
-import {
-  attributesOf,
-  FAMILY_INET,
-  FAMILY_IPV6,
-  GET_CHAIN,
-  GET_RULE,
-  GET_TABLE,
-  NetfilterSocket,
-  readString,
-} from "../../netlink/nfnetlink.ts"
-import { COMPARE, deviceNameBytes, HOOKS, META_KEYS, NF_ACCEPT } from "../../netlink/nft-rules.ts"
+import { FAMILY_INET, FAMILY_IPV6, GET_CHAIN, GET_RULE, GET_TABLE, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { COMPARE, deviceNameBytes, META_KEYS, NF_ACCEPT } from "../../netlink/nft-rules.ts"
 import { CHAIN, EXPRESSION, type Expression, expressionsOf, RULE, targetOf, verdictOf } from "./nft-backend.ts"
+import { attributesOf, readString } from "../../netlink/nf-attributes.ts"
+import { HOOKS } from "../../netlink/nft-changes.ts"
 
 /**
  * Attributes of a table, a chain's hook and the expressions `meta` and `cmp`

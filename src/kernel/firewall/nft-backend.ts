@@ -8,9 +8,6 @@ import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { DOCKER_USER_CHAIN, CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import {
-  attributeList,
-  attributesOf,
-  bytes,
   DELETE_CHAIN,
   DELETE_RULE,
   DELETE_SET,
@@ -22,8 +19,6 @@ import {
   GET_TABLE,
   NetfilterSocket,
   type NftChange,
-  text,
-  readString,
 } from "../../netlink/nfnetlink.ts"
 import { NF_ACCEPT, NF_DROP } from "../../netlink/nft-rules.ts"
 import { changeOfChain, changeOfSet } from "../tables/contents.ts"
@@ -38,6 +33,7 @@ import {
 import { BRIDGES_SET } from "./matches.ts"
 import { nativeChanges } from "./native-rules.ts"
 import { GUARD_CHAIN } from "./rules.ts"
+import { attributeList, attributesOf, bytes, text, readString } from "../../netlink/nf-attributes.ts"
 
 /**
  * The attribute numbers of enum nft_table_attributes, nft_chain_attributes and nft_rule_attributes

@@ -6,12 +6,13 @@ import { type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { keyPart, type MapElements } from "../../netlink/nft-elements.ts"
-import { dnatByMap, IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { dnatByMap } from "../../netlink/nft-rules.ts"
 import type { MapType } from "../../netlink/nft-sets.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT, daddr, dport, not, TO_THIS_HOST } from "./matches.ts"
 import type { Chain } from "../tables/table.ts"
 import { ACCEPT, type FirewallRule, rule } from "./rule.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /**
  * Each port of a range is an element of the nf_tables maps. A longer range than this becomes one iptables rule, unless

@@ -2,19 +2,12 @@
 import { runBlocking } from "../../base/steps.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
-import {
-  attributesOf,
-  FAMILY_IPV4,
-  FAMILY_IPV6,
-  GET_RULE,
-  NetfilterSocket,
-  text,
-  readString,
-} from "../../netlink/nfnetlink.ts"
-import { commentText } from "../../netlink/nft-rules.ts"
+import { FAMILY_IPV4, FAMILY_IPV6, GET_RULE, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import type { CniAttachment } from "../kernel.ts"
 import { saveRules, usesLegacy } from "./iptables.ts"
 import { RULE } from "./nft-backend.ts"
+import { attributesOf, text, readString } from "../../netlink/nf-attributes.ts"
+import { commentText } from "../../netlink/nft-changes.ts"
 
 /**
  * In iptables, portmap creates a chain with this prefix for each attachment (MustFormatChainNameWithPrefix in

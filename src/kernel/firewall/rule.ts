@@ -4,9 +4,10 @@
  */
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { type Attribute, FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
+import { FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { uint16, ETHERTYPE } from "../../packets/fields.ts"
+import type { Attribute } from "../../netlink/nf-attributes.ts"
 
 /** The families of nf_tables. */
 export type TableFamily = "inet" | "ip" | "ip6" | "arp" | "bridge" | "netdev"

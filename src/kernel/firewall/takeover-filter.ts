@@ -6,11 +6,11 @@
 import { VXLAN_PORT } from "../../base/limits.ts"
 import type { FormerOwner } from "../../model/kernel/firewall.ts"
 import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { macBytes } from "../../packets/fields.ts"
 import { dport, l4proto, not, payload, saddr, vniRange } from "./matches.ts"
 import type { Chain } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** The offset of the inner frame's source MAC from the start of the UDP header (RFC 7348, section 5). */
 const INNER_SOURCE_MAC_OFFSET = 22

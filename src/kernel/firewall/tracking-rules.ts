@@ -5,7 +5,6 @@
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { CHAIN_PREFIX } from "../../model/kernel/firewall.ts"
 import {
-  attributesOf,
   FAMILY_BRIDGE,
   FAMILY_INET,
   FAMILY_IPV4,
@@ -13,13 +12,13 @@ import {
   GET_CHAIN,
   GET_RULE,
   type NetfilterSocket,
-  text,
-  readString,
 } from "../../netlink/nfnetlink.ts"
-import { COMPARE, type Field, HOOKS, META_KEYS, PAYLOAD_BASES } from "../../netlink/nft-rules.ts"
+import { COMPARE, type Field, META_KEYS, PAYLOAD_BASES } from "../../netlink/nft-rules.ts"
 import { PROTOCOL, uint16 } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT } from "./matches.ts"
 import { CHAIN, EXPRESSION, type Expression, expressionsOf, RULE, targetOf } from "./nft-backend.ts"
+import { attributesOf, text, readString } from "../../netlink/nf-attributes.ts"
+import { HOOKS } from "../../netlink/nft-changes.ts"
 
 /** The maximum number of rules to read. A larger rule set counts as needing connection tracking. */
 const RULES_READ_MAX = 500

@@ -41,6 +41,7 @@ import {
   setPriority,
   update,
 } from "../firewall/rule.ts"
+import { PRIORITY_FILTER_BRIDGED, IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 export const FLOWS_TABLE = "ovl_flows"
 /**
@@ -192,7 +193,7 @@ export function flowSets(size: number): Record<string, ExpiringSet> {
 }
 
 export function flowsTable(): Table {
-  const { filter } = nft.IP_PRIORITY
+  const { filter } = IP_PRIORITY
   const chains: Chain[] = [
     // This chain keeps the node's own packets, which are health checks, from being recorded as flows.
     { name: "own", hook: "output", priority: filter, rules: [rule([], EXCLUDE)] },
@@ -215,7 +216,7 @@ export function exclusionTable(name: string, client: { address: string; port: nu
   return {
     family: "inet",
     name,
-    chains: [{ name: "excluded", hook: "prerouting", priority: nft.IP_PRIORITY.filter, rules }],
+    chains: [{ name: "excluded", hook: "prerouting", priority: IP_PRIORITY.filter, rules }],
   }
 }
 
@@ -224,6 +225,6 @@ export function exclusionTable(name: string, client: { address: string; port: nu
  */
 export function remoteFramesTable(): Table {
   const rules = [rule([iif(VXLAN_NAME)], EXCLUDE)]
-  const chains: Chain[] = [{ name: "remote", hook: "prerouting", priority: nft.PRIORITY_FILTER_BRIDGED, rules }]
+  const chains: Chain[] = [{ name: "remote", hook: "prerouting", priority: PRIORITY_FILTER_BRIDGED, rules }]
   return { family: "bridge", name: FLOWS_TABLE, chains }
 }

@@ -4,7 +4,7 @@ import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import { GATEWAY_BRIDGE_TABLE, type PortTranslation, type SegmentLimit } from "../../model/kernel/gateway-bridge.ts"
 import { keyPart } from "../../netlink/nft-elements.ts"
-import { IP_PRIORITY, setPayload } from "../../netlink/nft-rules.ts"
+import { setPayload } from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import {
   ADDRESS_FIELDS,
@@ -30,6 +30,7 @@ import {
 } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const HEADER_BYTES = { 4: 40, 6: 60 }
 /** The bridges by which containers reach the outside. ovl's own carries only their IPv6. */

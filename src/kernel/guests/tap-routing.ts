@@ -15,7 +15,6 @@ import {
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
-import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
 import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
 import { ctMark, iif, IS_REPLY, l4proto, metaMark, network, not, oif, payload, TCP_SYN } from "../firewall/matches.ts"
@@ -33,6 +32,7 @@ import {
 } from "../firewall/rule.ts"
 import { type NamespaceObject, sysctlObject, tableObject } from "../namespaces/objects.ts"
 import { ZONE_QUERY_MARK } from "../../model/dns/queries.ts"
+import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-changes.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100

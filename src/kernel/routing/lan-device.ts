@@ -10,11 +10,12 @@ import { bareIp, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
 import { deviceSysctl, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { LAN_DEVICE, LAN_LEASE_MS, type LanState, OVERLAY_DEVICE } from "../../model/routing/router-namespace.ts"
 import { addr, link, neigh, NetlinkSocket, route } from "../../netlink/index.ts"
-import { IP_PRIORITY, updateSet } from "../../netlink/nft-rules.ts"
+import { updateSet } from "../../netlink/nft-rules.ts"
 import { memberOf, not } from "../firewall/matches.ts"
 import { type Action, DROP, type FirewallRule, rule, sequence } from "../firewall/rule.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import { ensureObjects, type NamespaceObject, sysctlObject, tableObject } from "../namespaces/objects.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** The metric that tells the LAN's routes from the routes that the data plane writes in the same namespace. */
 const ROUTE_METRIC = 111

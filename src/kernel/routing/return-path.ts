@@ -8,13 +8,13 @@ import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { isWithin } from "../../model/routing/settings.ts"
 import type { WorkloadRoutes } from "../../model/routing/workload-routes.ts"
 import { type Address, type Link, route } from "../../netlink/index.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { ctState, daddr, IS_REPLY, l4proto, not, oif, sport, TCP_ANSWER } from "../firewall/matches.ts"
 import { ACCEPT, type FirewallRule, jump, REJECT_TCP, REJECT_UDP, rule, setMark } from "../firewall/rule.ts"
 import type { Contents } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import type { Table } from "../tables/table.ts"
 import { type OwnRule, ROUTES_TABLE } from "./by-difference.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const TO_MAIN = { table: route.MAIN_TABLE, priority: ROUTES_TABLE }
 /**

@@ -14,7 +14,7 @@ import {
 } from "../../model/routing/router-namespace.ts"
 import { AZURE_PLATFORM } from "../../model/rules/outside.ts"
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
-import { IP_PRIORITY, setPayload } from "../../netlink/nft-rules.ts"
+import { setPayload } from "../../netlink/nft-rules.ts"
 import {
   ADDRESS_FIELDS,
   CHECKSUM_OFFSETS,
@@ -34,6 +34,7 @@ import { ensureLan } from "./lan-device.ts"
 import { ensureObjects, sysctlObject, tableObject } from "../namespaces/objects.ts"
 import { CONTACT_SETS, contactRules, ROUTER_TABLE } from "./router-contacts.ts"
 import { mayWritePayload } from "../tables/payload-writes.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /**
  * The ICMP rate limits, which are switched off. With the default of one error a second, most refused connections would

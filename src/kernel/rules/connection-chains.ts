@@ -44,6 +44,7 @@ import {
 } from "../firewall/rule.ts"
 import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "./marks.ts"
 import { mayWritePayload } from "../tables/payload-writes.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /**
  * The names of each direction's chains: `rules` has the network's rules, which go to `allowed` for a packet that they
@@ -63,7 +64,7 @@ export const IS_SWAPPED = ctMarkBits(SWAPPED)
 
 /** The mark of a connection that `resetChains` is to reset. Epochs are higher. */
 export const ENDED = 2
-const RESET_CHAIN = { name: "reset", hook: "prerouting", priority: nft.IP_PRIORITY.mangle, rules: [] } as const
+const RESET_CHAIN = { name: "reset", hook: "prerouting", priority: IP_PRIORITY.mangle, rules: [] } as const
 
 const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
 const AS_REQUEST = goto(DIRECTIONS.request.rules)
@@ -75,7 +76,7 @@ const TRY_AS_REPLY = jump(DIRECTIONS.reply.rules)
  */
 export function baseTable(): Table {
   const chains = [
-    { name: "forward", hook: "forward", priority: nft.IP_PRIORITY.filter, rules: [] },
+    { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: [] },
     { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: [] },
     ...(mayWritePayload() ? [] : [RESET_CHAIN]),
   ] as const

@@ -8,10 +8,8 @@ import {
   NEW_CHAIN,
   NEW_ELEMENT,
   type NftChange,
-  text,
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
-import { type BaseChain, newChain } from "../../netlink/nft-rules.ts"
 import { type ExpiringSet, newExpiringSet, newSet, type SetKey } from "../../netlink/nft-sets.ts"
 import {
   creationOf,
@@ -24,6 +22,8 @@ import {
   wantedComments,
 } from "./table.ts"
 import { type FirewallRule, toText } from "../firewall/rule.ts"
+import { text } from "../../netlink/nf-attributes.ts"
+import { type BaseChain, newChain } from "../../netlink/nft-changes.ts"
 
 export interface Contents {
   /**

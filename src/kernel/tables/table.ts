@@ -1,6 +1,5 @@
 /** A table of nf_tables as a value. Its rules are recognised by their comments. */
 import {
-  attributeOf,
   DELETE_TABLE,
   FAMILY_ARP,
   FAMILY_BRIDGE,
@@ -15,12 +14,11 @@ import {
   type NetfilterSocket,
   type NftChange,
   nftType,
-  text,
-  readString,
 } from "../../netlink/nfnetlink.ts"
-import * as nft from "../../netlink/nft-rules.ts"
 import { type ExpiringSet, type MapType, type SetKey, newExpiringSet, newMap, newSet } from "../../netlink/nft-sets.ts"
 import { type FirewallRule, type TableFamily, toNetlink, toText } from "../firewall/rule.ts"
+import { attributeOf, text, readString } from "../../netlink/nf-attributes.ts"
+import { type BaseChain, newTable, newChain, newRule, commentText } from "../../netlink/nft-changes.ts"
 
 export const FAMILY_NUMBERS = {
   inet: FAMILY_INET,
@@ -41,7 +39,7 @@ export interface RegularChain {
   rules: readonly FirewallRule[]
 }
 
-export interface Chain extends nft.BaseChain, RegularChain {}
+export interface Chain extends BaseChain, RegularChain {}
 
 export interface TableId {
   family: TableFamily
@@ -70,16 +68,16 @@ export function creationOf(table: Table, isOwned = table.endsWithProcess ?? fals
   const { name, chains, sets = {}, maps = {}, expiringSets = {} } = table
   let id = 0
   return [
-    nft.newTable(name, isOwned),
+    newTable(name, isOwned),
     ...Object.entries(sets).map(([set, key]) => newSet(name, set, key, ++id)),
     ...Object.entries(maps).map(([map, type]) => newMap(name, map, type, ++id)),
     ...Object.entries(expiringSets).map(([set, type]) => newExpiringSet(name, set, type, ++id)),
-    ...chains.flatMap((chain) => [nft.newChain(name, chain), ...ruleCreations(table, chain)]),
+    ...chains.flatMap((chain) => [newChain(name, chain), ...ruleCreations(table, chain)]),
   ]
 }
 
 export function ruleCreations({ family, name }: TableId, chain: RegularChain): NftChange[] {
-  return chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule)))
+  return chain.rules.map((rule) => newRule(name, chain.name, toNetlink(rule, family), commentOf(rule)))
 }
 
 export function deletionOf({ name }: TableId): NftChange {
@@ -113,7 +111,7 @@ export function ruleComments(socket: NetfilterSocket, { family, name }: TableId,
     const itsChain = readString(attributeOf(rule, 2))
     // The rules are filtered again, because older kernels list the whole family.
     if (itsTable !== name || itsChain !== (chain ?? itsChain)) return []
-    return `${itsChain} ${nft.commentText(attributeOf(rule, 7))}`
+    return `${itsChain} ${commentText(attributeOf(rule, 7))}`
   })
 }
 

@@ -49,6 +49,7 @@ import { type Contents, NO_CONTENTS } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import { hasChain, type Table } from "../tables/table.ts"
 import { isReleaseAtLeast } from "../../base/version.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** The feature of a tun device whose program reads large UDP packets (TUN_F_USO4, Linux 6.2). */
 const TAKES_LARGE_UDP: Features = { "tx-udp-segmentation": true }
@@ -70,7 +71,7 @@ const TAG = 0x4794_0000
 const TAG_CHAIN = "merger"
 const TAGGING: Contents = {
   chains: new Map([[TAG_CHAIN, [rule([oif(TUNNEL_DEVICE)], setPriority(TAG))]]]),
-  hooks: new Map([[TAG_CHAIN, { name: TAG_CHAIN, hook: "postrouting", priority: nft.IP_PRIORITY.filter }]]),
+  hooks: new Map([[TAG_CHAIN, { name: TAG_CHAIN, hook: "postrouting", priority: IP_PRIORITY.filter }]]),
   elements: new Map(),
 }
 const TAG_TABLE: Table = { family: "inet", name: TUNNEL_TABLE, chains: [] }
@@ -230,7 +231,7 @@ function tableOf(tunnel: Device, { split, merge }: Pair, nestedBytes: number): T
     rule([], forwardTo(tunnel)),
   ]
   const merged = vxlanPorts.map((port) => rule([sport("udp", port)], swapPorts("sport", port, tunnel)))
-  const priority = nft.IP_PRIORITY.filter
+  const priority = IP_PRIORITY.filter
   const chains: Table["chains"] = [
     { name: "outgoing", hook: "egress", device: tunnel.name, priority, rules: outgoing },
     { name: "merged", hook: "ingress", device: merge.name, priority, rules: merged },

@@ -33,10 +33,11 @@ import { ACCEPT, type Action, DROP, rule, sequence } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import type { Table } from "../tables/table.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const NAME = `nf_tables ip ${PASSTHROUGH_TABLE}`
 /** The chain runs after the administrator's rules in the table `raw`, and before connection tracking. */
-const PRIORITY = nft.IP_PRIORITY.raw + 10
+const PRIORITY = IP_PRIORITY.raw + 10
 const UDP_LENGTH_OFFSET = 4
 const SOURCE = ADDRESS_FIELDS.saddr[4]
 const DESTINATION = ADDRESS_FIELDS.daddr[4]

@@ -19,7 +19,6 @@ import {
 } from "../../model/tunnel/addresses.ts"
 import type { LimitedSender, TunnelSenders } from "../../model/tunnel/senders.ts"
 import { jumpValue } from "../../netlink/nft-elements.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { ETHERTYPE, uint16 } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import {
@@ -40,6 +39,7 @@ import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.
 import { type Contents, setOf } from "../tables/contents.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
 import { type Keeper, KEPT_SENDERS_TABLE } from "../firewall/keeper.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const NAME = `nf_tables inet ${SENDERS_TABLE}`
 /** The chains run before those of the table `inet ovl-wg`. */

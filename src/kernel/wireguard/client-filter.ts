@@ -2,7 +2,6 @@
  * Builds the table that decides which packets the clients' namespace passes to its WireGuard clients, and which go to
  * its own IP stack. This file does no I/O.
  */
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import {
   ctMark,
   ctState,
@@ -21,6 +20,7 @@ import { ACCEPT, DROP, NOTRACK, rule, setConnectionMark, setMark } from "../fire
 import type { Table } from "../tables/table.ts"
 import { DNS_PORT } from "../../model/dns/queries.ts"
 import type { ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** The mark of a packet from the network that is for a client, and not for the namespace's own IP stack. */
 export const FOR_CLIENT = 1

@@ -9,11 +9,11 @@ import { ACCEPT, DROP, type FirewallRule, rule } from "../../kernel/firewall/rul
 import { LinuxError } from "../../linux/errno.ts"
 import { FAST_PATH_TABLE } from "../../model/kernel/fast-path.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import type { Bridge } from "./bridges.ts"
 import type { FaultPath } from "./fault-paths.ts"
 import { OwnedTable } from "../../kernel/tables/owned-table.ts"
+import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-changes.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"

@@ -3,10 +3,10 @@ import { daddr, dport, iif, IS_REPLY, l4proto, not, oif, saddr } from "../../ker
 import type { Chain, Table } from "../../kernel/tables/table.ts"
 import { ACCEPT, dnat, DROP, MASQUERADE, MASQUERADE_RANDOM, rule, snat, toText } from "../../kernel/firewall/rule.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import type { LabHost } from "../topology.ts"
 import { LAN_LINK, type LabSite, type Traffic } from "./site.ts"
 import type { Contents } from "../../kernel/tables/contents.ts"
+import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 export const ROUTER_TABLE = { family: "ip", name: "ovl-lab" } as const
 

@@ -41,6 +41,7 @@ import {
 import { type Contents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
 import { mayWritePayload } from "../../tables/payload-writes.ts"
+import { IP_PRIORITY } from "../../../netlink/nft-changes.ts"
 
 const FAMILIES = [4, 6] as const
 const CLEAR_MARK = setMark(0)
@@ -64,7 +65,7 @@ export function baseTable(): Table {
 }
 
 function baseChains(): Chain[] {
-  const { dnat, snat, filter } = nft.IP_PRIORITY
+  const { dnat, snat, filter } = IP_PRIORITY
   const balance = [
     ...FAMILIES.flatMap((family) => [rule([], count(family)), ...translations(family)]),
     // A packet that raced with a change of the members may have a number that is gone by now, so it falls back to

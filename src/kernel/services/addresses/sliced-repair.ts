@@ -6,23 +6,16 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { Steps } from "../../../base/steps.ts"
 import { type ServicesState, sizeOf, slicesOf } from "../../../model/services/tables.ts"
-import {
-  attributesOf,
-  FAMILY_INET,
-  GET_CHAIN,
-  GET_RULE,
-  type NetfilterSocket,
-  text,
-  readString,
-} from "../../../netlink/nfnetlink.ts"
+import { FAMILY_INET, GET_CHAIN, GET_RULE, type NetfilterSocket } from "../../../netlink/nfnetlink.ts"
 import { type MapElements, readElementsInSteps } from "../../../netlink/nft-elements.ts"
-import { commentText } from "../../../netlink/nft-rules.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
 import { type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, NO_CONTENTS, setOf } from "../../tables/contents.ts"
 import type { OwnedTable } from "../../tables/owned-table.ts"
 import { commentOf } from "../../tables/table.ts"
 import { baseTable, chainOf, contentsOf } from "./rules.ts"
+import { attributesOf, text, readString } from "../../../netlink/nf-attributes.ts"
+import { commentText } from "../../../netlink/nft-changes.ts"
 
 const BASE = baseTable()
 /** The key under which the elements of `self4` and `self6` are grouped, since they belong to no service address. */

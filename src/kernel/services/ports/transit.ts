@@ -24,6 +24,7 @@ import { readSysctl, writeSysctl } from "../../sysctl.ts"
 import { OwnedTable } from "../../tables/owned-table.ts"
 import { mayWritePayload } from "../../tables/payload-writes.ts"
 import { dnatMac, MAC_NAT_TABLE } from "../../../netlink/nft-compat.ts"
+import { PRIORITY_FILTER_BRIDGED } from "../../../netlink/nft-changes.ts"
 
 /** The last two bytes of a frame's destination MAC. */
 const MAC_END = { offset: 4, bytes: 2 }
@@ -83,7 +84,7 @@ function steeringTable(transit: TransitState, peers: readonly number[]): Table {
     ...steering,
     rule([], DROP),
   ]
-  const chain = { name: "steer", hook: "prerouting", priority: nft.PRIORITY_FILTER_BRIDGED, rules } as const
+  const chain = { name: "steer", hook: "prerouting", priority: PRIORITY_FILTER_BRIDGED, rules } as const
   return { family: "bridge", name: mayWritePayload() ? "ovl_ingress" : MAC_NAT_TABLE, chains: [chain] }
 }
 

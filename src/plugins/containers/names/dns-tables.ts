@@ -14,8 +14,8 @@ import {
   rule,
 } from "../../../kernel/firewall/rule.ts"
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
-import { IP_PRIORITY } from "../../../netlink/nft-rules.ts"
 import { DNS_PORT, ZONE_QUERY_MARK } from "../../../model/dns/queries.ts"
+import { IP_PRIORITY } from "../../../netlink/nft-changes.ts"
 
 export const DOCKER_RESOLVER = "127.0.0.11"
 export const LISTENER_ADDRESSES = { 4: "127.0.0.12", 6: "::1" }
