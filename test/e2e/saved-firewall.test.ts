@@ -1,6 +1,7 @@
 /** An operator saves the host's whole firewall while ovl's rules are in it, and loads that file at the next boot. */
 import { expect, test } from "bun:test"
 import { join } from "node:path"
+import { savedRulesetFindings } from "../../src/doctor/checks/saved-ruleset.ts"
 import { type TestNode, withCluster } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { answering, inNamespace, NAS, Outside, serverCommand, startServer } from "../support/outside.ts"
@@ -56,4 +57,29 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("a saved firewall", () 
       expect(node.status().kernel.inSync).toBe(true)
     }),
   )
+
+  test("loads at a restart of nftables.service after the hint of `ovl doctor`", () =>
+    withCluster({ nodes: ["one"] }, async (cluster) => {
+      const node = cluster.node("one")
+      const file = join(cluster.scratch, "saved")
+      node.machine.run([
+        "nft",
+        "table inet own { chain c { type filter hook input priority 0; tcp dport 5432 drop; }; }",
+      ])
+      node.ovl("network create red --closed-egress")
+      node.ovl("run -d --network red --name app -p 8080:80")
+      node.machine.sh(`(${WAYS["nft list ruleset"].save}) >${file}`)
+      await node.stop()
+      const restart = () => {
+        node.machine.try(["sh", "-c", `nft flush ruleset; nft -f ${file}`])
+        return node.machine.run("nft list ruleset").includes("dport 5432") ? "loaded" : "lost"
+      }
+      const before = restart()
+      for (const { hint } of savedRulesetFindings(file)) node.machine.sh(hint!)
+      expect({ before, after: restart(), findings: savedRulesetFindings(file) }).toEqual({
+        before: "lost",
+        after: "loaded",
+        findings: [],
+      })
+    }))
 })
