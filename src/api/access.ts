@@ -148,7 +148,7 @@ export async function authorize(
   const isDualUse = token?.startsWith("ovl1.")
   const { localUser } = asking
   const withoutToken = async () => {
-    const refusal = await localUser?.users.refusalOf(localUser.uid())
+    const refusal = await localUser?.users.refusalOf(localUser.uid(), isReading ? "read" : "write")
     if (refusal) throw refusal
     return WITHOUT_TOKEN
   }

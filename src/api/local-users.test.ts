@@ -17,7 +17,7 @@ function hostWith(listed: string[]) {
     accountOf: async (uid: number) => ({ name: NAMES[uid], groups: host.members.includes(uid) ? ["ovl"] : ["ovl2"] }),
   }
   const users = new LocalUsers(listed, { monotonic: () => host.now }, accounts)
-  return { host, users, admits: async (uid: number | null) => (await users.refusalOf(uid)) === null }
+  return { host, users, admits: async (uid: number | null) => (await users.refusalOf(uid, "read")) === null }
 }
 
 test("root and a listed uid are admitted without a lookup, and a socket without an owner is not", async () => {

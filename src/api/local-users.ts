@@ -22,6 +22,8 @@ export const REPORTED_MS = 600_000
 export const REFUSED_USERS_MAX = 64
 const LOOKUPS_MAX = 8
 
+type TokenAccess = "read" | "write"
+
 interface Rights {
   /** The user's name, or else the uid. */
   name: string
@@ -53,13 +55,13 @@ export class LocalUsers {
     return uid !== null && (this.#fixed.has(uid) || (this.#current(uid)?.isAdmitted ?? false))
   }
 
-  /** Returns null if the user is admitted, and otherwise the error `http_user_refused`. */
-  async refusalOf(uid: number | null): Promise<OvlError | null> {
-    if (uid === null) return refusal("a caller whose socket is closed or not found (sock_diag)")
+  /** Returns null if the user is admitted, and otherwise the error `http_user_refused`, which advises a token with `access`. */
+  async refusalOf(uid: number | null, access: TokenAccess): Promise<OvlError | null> {
+    if (uid === null) return refusal("a caller whose socket is closed or not found (sock_diag)", access)
     if (this.#fixed.has(uid)) return null
     if (!this.#current(uid)) await this.#refresh(uid)
     const rights = this.#rights.get(uid)
-    return rights?.isAdmitted ? null : refusal(`the local user ${rights?.name ?? uid}`)
+    return rights?.isAdmitted ? null : refusal(`the local user ${rights?.name ?? uid}`, access)
   }
 
   problems(): Problem[] {
@@ -113,8 +115,8 @@ export class LocalUsers {
   }
 }
 
-function refusal(caller: string): OvlError {
+function refusal(caller: string, access: TokenAccess): OvlError {
   return new OvlError("http_user_refused", `${caller} needs a token for this request`, {
-    hint: "add the user to the daemon's --http-users, or send a token of `ovl token create --access write`",
+    hint: `add the user to the daemon's --http-users, or send a token of \`ovl token create --access ${access}\``,
   })
 }

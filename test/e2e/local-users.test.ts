@@ -116,6 +116,12 @@ describeAsRoot("local users at the loopback API", () => {
       expect(answers).toEqual({ read: 200, write: 403, api: 401 })
     })
 
+    test("the refusal of a read advises no token that writes", () => {
+      const adviceFor = (method: string) =>
+        /--access \w+/.exec(curl(cluster.node(name), UIDS.stranger, "/v1/kv/secret", `-X${method}`))?.[0]
+      expect({ GET: adviceFor("GET"), PUT: adviceFor("PUT") }).toEqual({ GET: "--access read", PUT: "--access write" })
+    })
+
     test("the refusal has a hint, and status names the user in a warning", () => {
       const node = cluster.node(name)
       expect(curl(node, UIDS.stranger, "/v1/kv/secret")).toMatch(/user stranger .*hint: .*--http-users/)
