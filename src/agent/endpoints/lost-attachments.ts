@@ -90,6 +90,8 @@ export class LostAttachments {
    * directory.
    */
   dismiss(workload: WorkloadName, network: string): boolean {
+    // An earlier call may have ended the warning and failed to save that.
+    this.#file.addToCommit()
     const isOn = (loss: Loss) => loss.network.tenant === tenantOf(workload) && isNamed(loss.network, network)
     if (!this.#drop((loss) => isOn(loss) && isOfWorkload(loss.endpoint, workload.name))) return false
     try {

@@ -122,6 +122,8 @@ export class SecureContainers {
    * is not recorded as having been on it. Errors: those of the data directory.
    */
   release(network: NetworkRecord, workload: string): boolean {
+    // An earlier call may have removed the record and failed to save that.
+    this.#file.addToCommit()
     const name = foldName(workload)
     const wasRecorded = this.forget((each) => isOn(each, qualifiedName(network)) && foldName(each.workload) === name)
     if (wasRecorded) this.#saveForCommand()

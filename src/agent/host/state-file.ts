@@ -198,6 +198,11 @@ export class StateFile<T> {
     else dataDisk.addToCommit(this.path, this.#writing.run())
   }
 
+  /** Makes `dataDisk.commit` wait for the changes that the file lacks, because their write is delayed or has failed. */
+  addToCommit(): void {
+    if (this.isChanged) this.changed()
+  }
+
   /** Resolves when the file has the changes so far, whatever their delay. Rejects with the system's error. */
   async commit(): Promise<void> {
     const changes = this.#changes

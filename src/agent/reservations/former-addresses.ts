@@ -179,7 +179,7 @@ export class FormerAddresses {
 
   /** Makes `dataDisk.commit` wait for the changes that are not written yet. */
   addToCommit(): void {
-    if (this.#file.isChanged) this.#file.changed()
+    this.#file.addToCommit()
   }
 
   close(): void {
