@@ -7,7 +7,7 @@ import { dirname, join, normalize } from "node:path"
 
 /** Longest line outside of tables and code blocks. */
 const LINE_MAX_CHARS = 200
-const PAGES = ["*.md", "{docs,labs,src}/**/*.md"]
+const PAGES = ["*.md", "test/*.md", "{docs,labs,src}/**/*.md"]
 const SOURCES = ["Makefile", ".ci/*", "{src,scripts,bench,test,labs,schemas,docs}/**/*"]
 /** Pages, binary files, what releases wrote, and the two tests that contain samples of broken references. */
 const NOT_A_SOURCE = /\.(md|png)$|\/testdata\/|\/(check|reference)\.test\.ts$/

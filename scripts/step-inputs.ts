@@ -22,7 +22,7 @@ const NOT_FOLLOWED = ["test/suites.ts", "test/software.ts", "test/features.ts", 
 const TOO_COMMON = ["test", "src", "scripts", "bench", "docs"]
 const TYPESCRIPT = /\.tsx?$/
 const TEST_OR_PAGE = /\.test\.tsx?$|\.md$/
-const TESTED_PAGE = /^(docs\/|README\.md$)/
+const TESTED_PAGE = /^(docs\/|test\/|README\.md$)/
 /** A path, or the constant end of a path in a template. */
 const PATH_WORD = /[\w.@-]+(?:\/[\w.@-]+)*/g
 const STRING_LITERAL = /"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`(?:[^`\\]|\\.)*`/gs

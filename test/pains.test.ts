@@ -1,5 +1,5 @@
 /**
- * docs/development/pains.md matches the tests: it has each of the fifty problems once; the tests that it names exist and are marked
+ * test/pains.md matches the tests: it has each of the fifty problems once; the tests that it names exist and are marked
  * with the problem's number; and every marked test's file is named in the row of its number.
  */
 import { describe, expect, test } from "bun:test"
@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 
 const ROOT = resolve(import.meta.dir, "..")
-const PAGE = "docs/development/pains.md"
+const PAGE = "test/pains.md"
 const PAINS = 50
 
 interface Row {
@@ -46,7 +46,7 @@ function filesWithMarks(): Map<string, ReturnType<typeof markedTitles>> {
   return new Map(sources.flatMap(([path, text]) => (text.includes("(pain ") ? [[path, markedTitles(text)]] : [])))
 }
 
-describe("docs/development/pains.md", () => {
+describe("test/pains.md", () => {
   const rows = rowsOf(readFileSync(join(ROOT, PAGE), "utf8"))
   const marked = filesWithMarks()
 

@@ -1,6 +1,6 @@
 /**
  * The real kernel under a running daemon: any object of ovl that others delete, alter or add is repaired, and an event
- * says what was wrong. Numbers refer to docs/development/pains.md.
+ * says what was wrong. Numbers refer to test/pains.md.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
