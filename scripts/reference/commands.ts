@@ -62,7 +62,7 @@ function optionTable(command: Command): string {
 
 export const OPTION_HEAD = ["Option", "Description", "Variable", "Configuration key"] as const
 
-export function optionRow(command: Command | null, name: string, option: Option): string[] {
+function optionRow(command: Command | null, name: string, option: Option): string[] {
   const key = configKeyOf(command, name, option)
   const sources = option.commandLineOnly ? "" : code(variableOf(name, option))
   const notes = optionNotes(option)
