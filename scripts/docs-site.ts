@@ -7,6 +7,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { ROOT } from "./compile.ts"
 import { contentsOf, type Entry } from "./doc-contents.ts"
+import { builtPages } from "./published-docs.ts"
 
 const MDBOOK = join(ROOT, ".cache/mdbook/bin/mdbook")
 const SITE = join(ROOT, "dist/docs")
@@ -40,6 +41,7 @@ try {
   mkdirSync(join(book, "src"))
   for (const path of ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs", "labs", "schemas"])
     cpSync(join(ROOT, path), join(book, "src", path), { recursive: true })
+  for (const [path, text] of builtPages()) writeFileSync(join(book, "src", path), text)
   writeFileSync(join(book, "src/SUMMARY.md"), summary())
   writeFileSync(join(book, "book.toml"), BOOK)
   const { exitCode, stderr } = Bun.spawnSync([MDBOOK, "build", "--dest-dir", SITE, book])

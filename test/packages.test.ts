@@ -135,7 +135,11 @@ describeUnless(notInstalled("rpm", "dpkg-deb"))("the rpm", () => {
 })
 
 testUnless(notInstalled("rpm", "dpkg-deb"))("every package has the manual and every sample lab", () => {
-  const samples = [...new Bun.Glob("{docs,labs}/**").scanSync({ cwd: ROOT }), "schemas/lab.schema.json", "CHANGELOG.md"]
+  const samples = [
+    ...new Bun.Glob("{docs,labs}/**").scanSync({ cwd: ROOT }),
+    "schemas/lab.schema.json",
+    "CHANGELOG.md",
+  ].filter((path) => !path.startsWith("docs/development/") && path !== "docs/ARCHITECTURE.md")
   const listings = {
     "/usr/share/ovl": run(["rpm", "--dbpath", scratch, "-qlp", join(made, RPM)]),
     "./usr/share/ovl": run(["dpkg-deb", "-c", join(made, `ovl_${VERSION}_${ARCHITECTURE}.deb`)]),

@@ -1,7 +1,8 @@
 import { expect, test } from "bun:test"
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
+import { packagedDocs } from "../scripts/published-docs.ts"
 import { referencePages, staleReference } from "../scripts/reference.ts"
 import { testedRange } from "../scripts/reference/versions.ts"
 import { allCodes } from "../src/base/codes/codes.ts"
@@ -20,8 +21,26 @@ test("every command, option, code and event has its place", () => {
     const spelling = option.short ? `-${option.short}, --${name}` : `--${name}`
     expect(all).toContain(option.commandLineOnly ? `\`${spelling}` : `\`${variableOf(name, option)}\``)
   }
-  for (const code of allCodes()) expect(pages.get("errors.md")).toContain(`\n| \`${code}\` |`)
+  const errors = packagedDocs().get("docs/reference/errors.md")
+  for (const code of allCodes()) expect(errors).toContain(`\n| \`${code}\` |`)
   for (const type of EVENT_TYPES) expect(pages.get("events.md")).toContain(`\n| \`${type}\` |`)
+})
+
+test("the packages have no page for developers", () => {
+  const paths = [...packagedDocs().keys()]
+  expect(paths).toContain("docs/start/first-day.md")
+  expect(paths.filter((path) => /development|ARCHITECTURE|CONTRIBUTING/.test(path))).toEqual([])
+})
+
+test("a packaged page links only to packaged pages", () => {
+  const files = packagedDocs()
+  const targets = [...files]
+    .filter(([path]) => path.endsWith(".md"))
+    .flatMap(([path, text]) =>
+      [...text.toString().matchAll(/\]\(([\w./-]+\.md)[#)]/g)].map(([, link]) => join(dirname(path), link!)),
+    )
+  expect(targets).toContain("docs/start/first-day.md")
+  expect(targets.filter((target) => !files.has(target))).toEqual([])
 })
 
 test("the README names the versions that tests run", () => {

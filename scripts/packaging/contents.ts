@@ -18,6 +18,7 @@ import {
 import { noticesText } from "../../src/cli/notices.ts"
 import { ROOT } from "../compile.ts"
 import { NOTICES_FILE } from "../notices/notices.ts"
+import { packagedDocs } from "../published-docs.ts"
 import { manPages } from "./man-pages.ts"
 import type { Release } from "./release.ts"
 import type { Staging } from "./staging.ts"
@@ -60,17 +61,7 @@ export function beforeInstall(platform: PlatformName): string {
 
 /** The manual, the sample labs and their schema, laid out as in the repository so that links between them hold. */
 export function writeManual(staging: Staging, directory: string): void {
-  for (const pattern of [
-    "README.md",
-    "CHANGELOG.md",
-    "CONTRIBUTING.md",
-    "SECURITY.md",
-    "docs/**",
-    "labs/**",
-    "schemas/*",
-  ])
-    for (const path of new Bun.Glob(pattern).scanSync({ cwd: ROOT }))
-      staging.write(join(directory, path), readFileSync(join(ROOT, path)))
+  for (const [path, content] of packagedDocs()) staging.write(join(directory, path), content)
 }
 
 /** The files of the deb and of the rpm. Distributions differ in the directory of zsh's completions. */

@@ -16,27 +16,34 @@ const KINDS: readonly [ErrorKind, string][] = [
   ["unavailable", "no daemon, or no leader in the cluster"],
 ]
 
+/** Returns the page as the repository has it, without the tables of the codes. */
 export function errorsPage(): string {
   const kinds = KINDS.map(([kind, what]) => {
     const { exit, http } = statusesOf(kind)
     return [name(kind), what, String(exit), String(http)]
   })
+  return page(
+    "# Errors",
+    "An error is printed as two lines on stderr, `ovl: <what failed>: <why>` and `hint: <what to do>`. With `--json`, and over HTTP, it is this document:",
+    block("json", ['{"error":{"code":"subnet_overlap","message":"...","hint":"..."}}']),
+    "Codes never change between versions; messages and hints may.",
+    `## Kinds\n\n${table(["Kind", "Meaning", "Exit status", "HTTP"], kinds)}\n\nFurther exit statuses: 0 done, 7 degraded (\`status\`, \`doctor\`, \`lab verify\`); \`run\`, \`exec\` and \`lab exec\` exit with the status of the command that they run.`,
+    "## Codes",
+    "`ovl explain CODE` prints the meaning of a code, its usual causes and the remedy. `ovl explain` lists all codes. In the packages and in the site of `make docs`, this page also has a table of the codes for each subject.",
+  )
+}
+
+/** Returns the page as the packages and the site have it. */
+export function errorsPageWithCodes(): string {
   const subjects = CODE_SUBJECTS.map(({ title, codes }) => {
     const rows = Object.entries(codes).map(([each, row]) => [
       code(each),
       describeReporting(row),
       `${prose(row.means)} *${prose(row.causes)}* ${prose(row.remedy)}`,
     ])
-    return `## ${title}\n\n${table(["Code", "Kind", "Meaning, *usual causes*, remedy"], rows)}`
+    return `### ${title}\n\n${table(["Code", "Kind", "Meaning, *usual causes*, remedy"], rows)}`
   })
-  return page(
-    "# Errors",
-    "An error is printed as two lines on stderr, `ovl: <what failed>: <why>` and `hint: <what to do>`. With `--json`, and over HTTP, it is this document:",
-    block("json", ['{"error":{"code":"subnet_overlap","message":"...","hint":"..."}}']),
-    "Codes never change between versions; messages and hints may. `ovl explain CODE` prints a row of this page.",
-    `## Kinds\n\n${table(["Kind", "Meaning", "Exit status", "HTTP"], kinds)}\n\nFurther exit statuses: 0 done, 7 degraded (\`status\`, \`doctor\`, \`lab verify\`); \`run\`, \`exec\` and \`lab exec\` exit with the status of the command that they run.`,
-    ...subjects,
-  )
+  return `${errorsPage()}\n${subjects.join("\n\n")}\n`
 }
 
 function describeReporting({ kinds, problem }: CodeRow): string {
