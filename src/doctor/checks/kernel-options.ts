@@ -21,6 +21,7 @@ import { withNewNamespace } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { ingress, link, type LinkSpec, NetlinkSocket } from "../../netlink/index.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
+import { tryGate } from "../../kernel/container-ports/gate.ts"
 
 interface KernelOption {
   name: string
@@ -106,6 +107,14 @@ const NEEDED: readonly KernelOption[] = [
     config: ["NF_TABLES_INET"],
     modules: ["nf_tables"],
     attempt: () => void new HostTable().apply({ vxlan: { port: VXLAN_PORT, vnis: [1], members: [] }, egress: null }),
+  },
+  {
+    name: "nf_tables for ARP",
+    consequence: "Docker's containers do not start on a network with closed egress",
+    required: false,
+    config: ["NF_TABLES_ARP"],
+    modules: ["nf_tables"],
+    attempt: tryGate,
   },
   {
     name: "br_netfilter",

@@ -5,13 +5,14 @@
  * A drop of outgoing packets would fail the sender's system call with EPERM. The gate therefore drops what arrives:
  * without ARP and neighbour discovery, unicast packets wait in the kernel's queue for their neighbour.
  */
-import { CONTAINER_EGRESS_IFNAME } from "../../model/kernel/dataplane.ts"
+import { CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { hostOrder } from "../../netlink/nft-rules.ts"
 import { iif, linkKind, memberOf, not, oif, TO_OTHER_HOST } from "../firewall/matches.ts"
 import { DROP, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
-import type { Table } from "../tables/table.ts"
+import { type Table, creationOf, FAMILY_NUMBERS } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 
 const OPEN_SET = "open"
 const GATE = { name: "ovl_gate", sets: { [OPEN_SET]: ["iface_index"] } } as const
@@ -42,6 +43,16 @@ export const GATE_TABLES: readonly Table[] = [
     ],
   },
 ]
+
+/** Creates the gate's tables. Call it in a temporary namespace. Throws if the kernel refuses them. */
+export function tryGate(): void {
+  const socket = NetfilterSocket.open(HOST_NAMESPACE)
+  try {
+    for (const table of GATE_TABLES) socket.commit(creationOf(table), FAMILY_NUMBERS[table.family])
+  } finally {
+    socket.close()
+  }
+}
 
 /** The gate lists interfaces by index, because Docker gives the name of a removed interface to the next one. */
 export function gateContents(openIndexes: readonly number[]): Contents {
