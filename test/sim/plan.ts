@@ -1,7 +1,6 @@
 /**
  * The parameters of one simulation, drawn from its seed: number of servers, kinds and rates of faults, limits. Each simulation
  * has only some of the faults, so that faults which mask each other also occur alone (swarm testing, Groce et al. 2012).
- * docs/development/simulation.md lists the ranges.
  */
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { Bounds } from "./tuning.ts"
