@@ -67,6 +67,12 @@ function useCache() {
 }
 const idsOnDisk = (): string[] => JSON.parse(readFileSync(join(dir, "withdrawn.json"), "utf8")).ids
 
+test("a removal that is queued while the daemon stops is saved", () => {
+  removals.close()
+  removals.add(["a"], 0, { needsDisk: false })
+  expect(idsOnDisk()).toEqual(["a"])
+})
+
 test("a removal stays on disk until the saved cluster state has it, without forcing that write", async () => {
   const cache = useCache()
   await removals.keepUntilSaved(["a"])

@@ -90,6 +90,8 @@ export class PendingRemovals {
     for (const id of added) this.#entries.set(id, { settledAt, removedAt: null })
     try {
       if (needsDisk) this.#file.save()
+      // Endpoints can still be removed while the daemon stops, and a closed file ignores `changed`.
+      else if (this.#file.isClosed) this.#file.trySave()
       else this.#file.changed()
     } catch (error) {
       for (const id of added) this.#entries.delete(id)
