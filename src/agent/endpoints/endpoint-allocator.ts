@@ -168,8 +168,9 @@ export class EndpointAllocator {
     const isHeld = () => !needsServer && wanted !== spec && [entry()].some((each) => each && reservations.holds(each))
     if (needsServer && !contact.isUp) throw mightSwap()
     if (!needsServer && contact.isOutage && !isHeld()) throw noReservation()
+    let wasUnavailable = false
     const send = async () => {
-      if (!contact.isUp && isHeld()) {
+      if ((wasUnavailable || !contact.isUp) && isHeld()) {
         await tunnel?.prepare([spec.networkId])
         await dataplane.settled()
         if (isHeld()) return this.#createHere(wanted, egress)
@@ -189,8 +190,14 @@ export class EndpointAllocator {
       },
       uses: 1,
     }
-    // After a call without an answer `contact` is down, so the next try needs no server.
-    const useReservation: Remedy = { isFor: ({ kind }) => kind === "unavailable" && isHeld(), uses: 1 }
+    const useReservation: Remedy = {
+      isFor: ({ kind }) => kind === "unavailable" && isHeld(),
+      apply: () => {
+        // `contact` stays up if the leader has answered and only the change stream stalls.
+        wasUnavailable = true
+      },
+      uses: 1,
+    }
     return this.#send([spec], send, [giveUpFormer, useReservation])
   }
 
