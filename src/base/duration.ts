@@ -14,10 +14,20 @@ export const UNIT_MS: Record<string, number> = {
  * syntax is that of Go's durations, plus days and weeks.
  */
 export function durationMs(text: string): number | null {
-  if (!/^(\d+(\.\d+)?(ms|s|m|h|d|w))+$/.test(text)) return null
+  const ms = sumDurationParts(text, UNIT_MS)
+  return ms === null ? null : Math.round(ms)
+}
+
+/** Adds up the numbers with units of a duration. Returns null unless the text has only such parts, with known units. */
+export function sumDurationParts(text: string, unitMs: Readonly<Record<string, number>>): number | null {
   let total = 0
-  for (const [, count, unit] of text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdw])/g)) total += Number(count) * UNIT_MS[unit!]!
-  return Math.round(total)
+  let length = 0
+  for (const [part, count, unit] of text.matchAll(/(\d+\.?\d*|\.\d+)([^\d.]+)/gy)) {
+    if (!Object.hasOwn(unitMs, unit!)) return null
+    total += Number(count) * unitMs[unit!]!
+    length += part.length
+  }
+  return length > 0 && length === text.length ? total : null
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import { isUtf8 as isUtf8Bytes } from "node:buffer"
 import { textFromBytes } from "../../base/byte-text.ts"
+import { sumDurationParts } from "../../base/duration.ts"
 
 /** Decodes percent-encoding to a byte string; null when a `%` is not followed by two hexadecimal digits. */
 export function percentDecode(encoded: string): string | null {
@@ -99,8 +100,6 @@ const UNIT_MS: Record<string, number> = {
   m: 6e4,
   h: 3.6e6,
 }
-const DURATION = /^[+-]?(?:(?:\d+\.?\d*|\.\d+)(?:ns|us|\u00b5s|\u03bcs|ms|s|m|h))+$/
-const DURATION_PART = /(\d+\.?\d*|\.\d+)(ns|us|\u00b5s|\u03bcs|ms|s|m|h)/g
 
 /**
  * Parses a duration like Go's `time.ParseDuration` (`10s`, `1h2m`, `1.5s`, `0`) to milliseconds; null where Go refuses
@@ -108,10 +107,8 @@ const DURATION_PART = /(\d+\.?\d*|\.\d+)(ns|us|\u00b5s|\u03bcs|ms|s|m|h)/g
  */
 export function parseDuration(text: string): number | null {
   if (/^[+-]?0$/.test(text)) return 0
-  if (!DURATION.test(text)) return null
-  let ms = 0
-  for (const [, number, unit] of text.matchAll(DURATION_PART)) ms += Number(number) * UNIT_MS[unit!]!
-  return text.startsWith("-") ? -ms : ms
+  const ms = sumDurationParts(text.replace(/^[+-]/, ""), UNIT_MS)
+  return ms !== null && text.startsWith("-") ? -ms : ms
 }
 
 /** A name or an id in a path as text; null for a malformed encoding, invalid UTF-8 or unprintable characters. */
