@@ -8,6 +8,7 @@ import { snapshotHeader } from "../store/snapshot/header.ts"
 import { AGE_HEADER_MAX_BYTES, type AgeHeader, backupInvalid, factsArguments, parseAgeHeader } from "./age-header.ts"
 import { type BackupInfo, inspectContents } from "./contents.ts"
 import { type Seal, sealingSpelling, type Secret, spellingsOf } from "./keys.ts"
+import { teeChunks } from "../base/tee-chunks.ts"
 
 export interface SealOptions {
   seal: Seal
@@ -86,17 +87,6 @@ function explainMixedRecipients(cause: unknown): never {
 
 async function writeAll(sealed: ReadableStream<Uint8Array>, put: SealOptions["put"]): Promise<void> {
   for await (const piece of sealed) await put(piece)
-}
-
-/** Passes each chunk to `take`, and yields the chunk once `take` has resolved. */
-async function* teeChunks(
-  chunks: AsyncIterable<Uint8Array>,
-  take: (chunk: Uint8Array) => Promise<void>,
-): AsyncGenerator<Uint8Array> {
-  for await (const chunk of chunks) {
-    await take(chunk)
-    yield chunk
-  }
 }
 
 /** Reads the header of the file. Errors: `backup_invalid`. */

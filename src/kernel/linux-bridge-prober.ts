@@ -6,12 +6,12 @@ import type { Operation } from "../model/kernel/operation.ts"
 import { fdb, type Link, link, type NetlinkSocket, stats } from "../netlink/index.ts"
 import { listDrops } from "../netlink/qdisc.ts"
 import { bridgeProbeFrame, bridgeProbeKey, IS_BRIDGE_PROBE } from "../packets/bridge-probe.ts"
-import { sameBytes } from "../packets/fields.ts"
 import { compileFilter } from "../packets/filter/compile.ts"
 import { all, UNTAGGED } from "../packets/filter/condition.ts"
 import type { BridgeCrossing, BridgeEnd, BridgeProber, CrossingOutcome } from "./kernel.ts"
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
+import { isSameList } from "../base/same-list.ts"
 
 /** The index of `lo` in every namespace (include/net/flow.h). */
 const LOOPBACK_IFINDEX = 1
@@ -136,7 +136,7 @@ function sendAll(ns: NamespacePath, socket: NetlinkSocket, passings: readonly Pa
       if (!passing || interfaceIndex !== (outgoing ? passing.exit : passing.entry).port.index) continue
       if (outgoing) passing.outcome = "passed"
       // A workload could imitate a probe with a frame that the anti-spoofing rules drop.
-      else if (passing.outcome === "unsent" && sameBytes(bytes, passing.frame)) passing.outcome = "lost"
+      else if (passing.outcome === "unsent" && isSameList(bytes, passing.frame)) passing.outcome = "lost"
     }
   }
   const missing = () => passings.filter(({ outcome }) => outcome !== "passed")

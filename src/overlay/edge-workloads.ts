@@ -14,7 +14,8 @@ import {
   isExemptFromEgressRules,
 } from "../model/rules/egress.ts"
 import { keysOf } from "../model/services/tracker.ts"
-import { EgressRuleIndex, isSameList } from "./egress-rule-index.ts"
+import { EgressRuleIndex } from "./egress-rule-index.ts"
+import { isSameList } from "../base/same-list.ts"
 
 /** The types of the records from which a network's egress rules follow. */
 const RULE_INPUTS: readonly Change["type"][] = ["rule", "service", "route", "node"]

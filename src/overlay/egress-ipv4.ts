@@ -103,8 +103,7 @@ function gatewayOf(subnet: Subnet): string {
 
 /** Parses an IPv4 address or prefix into a list with its subnet. The list is empty for `default` and for IPv6. */
 export function subnetsIn(text: string): Subnet[] {
-  const [address = "", prefix = "32"] = text.split("/")
-  return parseIpv4(address) === null ? [] : [subnetOfInterface(`${address}/${prefix}`)]
+  return parseIpv4(bareIp(text)) === null ? [] : [subnetOfInterface(text)]
 }
 
 /**

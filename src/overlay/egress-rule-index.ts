@@ -7,6 +7,7 @@ import { sortedRules } from "../model/rules/resolve.ts"
 import type { RuleRecord } from "../model/rules/rule.ts"
 import { formatSelector } from "../model/services/selector.ts"
 import { keyOf, keysOf } from "../model/services/tracker.ts"
+import { isSameList } from "../base/same-list.ts"
 
 export class EgressRuleIndex {
   /** The result for each of the network's rules. It is null for a rule that allows no egress. */
@@ -69,8 +70,4 @@ function clientKeys(rule: EgressRule | null | undefined): string[] {
 /** Returns what a resolved rule takes from services, routes and nodes. */
 function inputsOf({ from, to }: EgressRule): string[] {
   return [...from.map(formatSelector), ...(to.kind === "addresses" ? [] : [...to.except, ...to.nodes])]
-}
-
-export function isSameList<T>(a: readonly T[], b: readonly T[]): boolean {
-  return a.length === b.length && a.every((each, at) => each === b[at])
 }

@@ -33,10 +33,6 @@ export function readUint32(bytes: Uint8Array, at: number): number {
   return readUint16(bytes, at) * 0x1_0000 + readUint16(bytes, at + 2)
 }
 
-export function sameBytes(a: Bytes, b: Bytes): boolean {
-  return a.length === b.length && a.every((byte, at) => byte === b[at])
-}
-
 export function macBytes(mac: string): number[] {
   return mac.split(":").map((byte) => Number.parseInt(byte, 16))
 }

@@ -7,7 +7,7 @@ import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { answerKey, type ExitBridge, OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import type { SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
-import { PROTOCOL, sameBytes } from "../../packets/fields.ts"
+import { PROTOCOL } from "../../packets/fields.ts"
 import { PROBE_MARKS, type ProbeId, probeFrame, probeSegment } from "../../packets/forwarding-probe.ts"
 import { notObserved, inconclusive } from "../observations/monitor.ts"
 import type { ProbeTarget } from "./probe-peers.ts"
@@ -20,6 +20,7 @@ import {
   type Verdict,
   working,
 } from "./probe-tools.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 export const OUTSIDE_PORT = 443
 /** The waits after each sending of a probe. A probe is sent again until its outcome is certain. */
@@ -252,7 +253,7 @@ function readOutcome({ forwarding }: ProbeKernel, evidence: Evidence, { ids, tar
   const answersTo = (port: number | undefined) =>
     arrivals.filter(({ isAnswer, probePort }) => isAnswer && probePort === port)
   const hasEntered = frames.every((frame) =>
-    sightings.some(({ bytes, outgoing }) => !outgoing && sameBytes(bytes, frame)),
+    sightings.some(({ bytes, outgoing }) => !outgoing && isSameList(bytes, frame)),
   )
   return {
     doubt: evidence.doubt() ?? (hasEntered ? null : "the workload's egress interface does not send"),

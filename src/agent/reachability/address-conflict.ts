@@ -12,6 +12,7 @@ import { compileFilter } from "../../packets/filter/compile.ts"
 import { all, any, type Condition, isProtocol, match, not, OUTGOING } from "../../packets/filter/condition.ts"
 import type { AgentContext } from "../components.ts"
 import { deviceWithAddress } from "../underlay/choose-vtep.ts"
+import { readMacText } from "../../packets/fields.ts"
 
 /** How long the watch goes on after the last symptom, and how long a sighting counts. */
 const WATCH_MS = 120_000
@@ -61,7 +62,7 @@ export class AddressConflict {
     const ownMacs = new Set(facts.links.map(({ name }) => kernel.observeInterface(HOST_NAMESPACE, name)?.mac))
     const onFrame = (frame: Uint8Array) => {
       const bytes = frame.subarray(OFFSETS.sourceMac, OFFSETS.sourceMac + MAC_BYTES)
-      const mac = Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(":")
+      const mac = readMacText(bytes, 0)
       if (ownMacs.has(mac)) return
       const text = `another machine on ${device}, with the MAC ${mac}, uses the same address ${address}`
       this.#seen = {

@@ -10,9 +10,10 @@ import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { LAN_LEASE_MS } from "../../model/routing/router-namespace.ts"
 import { BROADCAST, gratuitousArp } from "../../packets/arp.ts"
-import { concat, ETHERTYPE, macBytes, sameBytes, uint16 } from "../../packets/fields.ts"
+import { concat, ETHERTYPE, macBytes, uint16 } from "../../packets/fields.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { all, hasMac, match, not, OUTGOING } from "../../packets/filter/condition.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 const ETHERTYPE_AT = 12
 const ARP_FRAME_BYTES = 42
@@ -89,7 +90,7 @@ export class LanLease {
   #receive(frame: Uint8Array): void {
     const { endpoint, clock, onSuperseded } = this.#deps
     const trailer = Buffer.from(frame.subarray(ARP_FRAME_BYTES))
-    if (frame.length < ANNOUNCEMENT_BYTES || !sameBytes(trailer.subarray(0, TRAILER_MARK.length), TRAILER_MARK)) return
+    if (frame.length < ANNOUNCEMENT_BYTES || !isSameList(trailer.subarray(0, TRAILER_MARK.length), TRAILER_MARK)) return
     if (trailer.readUIntBE(TRAILER_MARK.length, TIME_BYTES) <= Date.parse(endpoint.created)) return
     const isNew = !this.isSuperseded
     this.#supersededUntil = clock.monotonic() + LAN_LEASE_MS

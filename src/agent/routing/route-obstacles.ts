@@ -1,10 +1,16 @@
 /** Finds which of the routes that name this node its host can carry, and why it cannot carry the others. */
 import type { Kernel } from "../../kernel/kernel.ts"
-import { familyOf, parseSubnet, subnetOfInterface, subnetsOverlap } from "../../model/addresses/ip.ts"
+import {
+  familyOf,
+  parseSubnet,
+  subnetOfInterface,
+  subnetsOverlap,
+  subnetContainsSubnet,
+} from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { Obstacle, RouteGroup } from "../../model/routing/router-namespace.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
-import { DEFAULT_DESTINATION, destinationsOf, isWithin } from "../../model/routing/settings.ts"
+import { DEFAULT_DESTINATION, destinationsOf } from "../../model/routing/settings.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import { publicOnLink } from "../../overlay/on-link.ts"
 import type { OwnRoutes } from "./own-routes.ts"
@@ -81,7 +87,7 @@ export class RouteObstacles {
     const text = this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.egressSubnet
     if (!text) return null
     const bridge = subnetOfInterface(text)
-    if (isWithin(parseSubnet(prefix), bridge)) return `uses ${text} for its egress bridge`
+    if (subnetContainsSubnet(bridge, parseSubnet(prefix))) return `uses ${text} for its egress bridge`
     const overlaps = subnets.some((each) => subnetsOverlap(parseSubnet(each), bridge))
     return overlaps ? `has the egress subnet ${text}, which overlaps the network` : null
   }

@@ -77,7 +77,7 @@ export function relativeTime(time: string, nowMs: number): string {
     count = Math.round(count / perNext)
   }
   if (unit === "second" && count < 2) return "just now"
-  const text = `${count} ${unit}${count === 1 ? "" : "s"}`
+  const text = plural(count, unit)
   return ms >= 0 ? `${text} ago` : `in ${text}`
 }
 

@@ -2,10 +2,9 @@
  * Builds the rules of the table `bridge ovl`, without I/O. A workload's port passes only frames with its own MAC and
  * addresses, and the node's end of the bridge gets only what `hostRules` lists.
  */
-import { type Family, familyOf, ipBytes, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, ipBytes, parseIp, parseSubnet, subnetContainsSubnet } from "../../model/addresses/ip.ts"
 import { BRIDGE_NAME, RESPONDER_NAME, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { AntiSpoofPort, AntiSpoofState, RouterPort } from "../../model/kernel/firewall.ts"
-import { isWithin } from "../../model/routing/settings.ts"
 import { deviceNameBytes, type Field } from "../../netlink/nft-rules.ts"
 import type { SetKey } from "../../netlink/nft-sets.ts"
 import {
@@ -170,7 +169,7 @@ function routerArpRules({ device, sources, except }: RouterPort): FirewallRule[]
 
 /** Returns the prefixes within `source` that a router may not send from, because the network's endpoints use them. */
 function memberPrefixes(except: readonly string[], source: string | null, family: Family): string[] {
-  const isLinkLocal = source !== null && isWithin(parseSubnet(source), parseSubnet(LINK_LOCAL[family]))
+  const isLinkLocal = source !== null && subnetContainsSubnet(parseSubnet(LINK_LOCAL[family]), parseSubnet(source))
   return [...except.filter((each) => familyOf(each) === family), ...(isLinkLocal ? [] : [LINK_LOCAL[family]])]
 }
 

@@ -3,9 +3,8 @@
  * the default route, and their replies must leave there even if a network's route covers the client. Routing rules
  * therefore send the replies to the main table.
  */
-import { bareIp, familyOf, hostPrefix, parseSubnet } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf, hostPrefix, parseSubnet, subnetContainsSubnet } from "../../model/addresses/ip.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
-import { isWithin } from "../../model/routing/settings.ts"
 import type { WorkloadRoutes } from "../../model/routing/workload-routes.ts"
 import { type Address, type Link, route } from "../../netlink/index.ts"
 import { ctState, daddr, IS_REPLY, l4proto, not, oif, sport, TCP_ANSWER } from "../firewall/matches.ts"
@@ -129,7 +128,7 @@ function guardRules(
   const narrower = main
     .filter(({ dst, index }) => dst !== "default" && waysOut.some((each) => each.index === index))
     .map(({ dst }) => dst)
-    .filter((prefix) => destinations.some((dst) => isWithin(parseSubnet(prefix), parseSubnet(dst))))
+    .filter((prefix) => destinations.some((dst) => subnetContainsSubnet(parseSubnet(dst), parseSubnet(prefix))))
   return [
     rule([IS_REPLY], ACCEPT),
     rule([ctState("RELATED")], ACCEPT),

@@ -175,10 +175,10 @@ export function parseSubnet(text: string, code: SubnetCode = "subnet_invalid"): 
   throw subnetError(code, text, "host bits are set", `did you mean ${formatSubnet(subnet)}?`)
 }
 
-/** The subnet of a valid address with its prefix length, such as `10.65.10.2/24`. */
+/** The subnet of a valid address with its prefix length, such as `10.65.10.2/24`. A bare address is its own subnet. */
 export function subnetOfInterface(address: string): Subnet {
   const { family, value } = parseIp(bareIp(address))!
-  const prefix = Number(address.split("/")[1])
+  const prefix = Number(address.split("/")[1] ?? ADDRESS_BITS[family])
   const hostBits = BigInt(ADDRESS_BITS[family] - prefix)
   return { family, address: (value >> hostBits) << hostBits, prefix }
 }

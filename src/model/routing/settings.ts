@@ -1,6 +1,6 @@
 /** A route as users write it and as it is stored. This file avoids zod, so that the command line can check it too. */
 import { OvlError } from "../../base/errors.ts"
-import { ADDRESS_BITS, formatSubnet, parseIp, parseSubnet, type Subnet, subnetsOverlap } from "../addresses/ip.ts"
+import { ADDRESS_BITS, formatSubnet, parseIp, parseSubnet, subnetContainsSubnet } from "../addresses/ip.ts"
 import { checkIfname } from "../name-rule.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { formatSelector, parseSelector } from "../services/selector.ts"
@@ -57,17 +57,13 @@ function canonicalDestination(text: string): string {
   const ip = parseIp(text)
   const subnet = parseSubnet(ip ? `${text}/${ADDRESS_BITS[ip.family]}` : text, "route_invalid")
   if (subnet.prefix === 0) return DEFAULT_DESTINATION
-  const special = NOT_ROUTED.find((range) => isWithin(subnet, parseSubnet(range)))
+  const special = NOT_ROUTED.find((range) => subnetContainsSubnet(parseSubnet(range), subnet))
   if (special) throw routeInvalid(text, `no router forwards packets to ${special}`, "give the subnet of other hosts")
   return formatSubnet(subnet)
 }
 
 /** The ranges that no router forwards to: loopback, multicast and IPv6 link-local addresses. */
 const NOT_ROUTED = ["127.0.0.0/8", "224.0.0.0/4", "::1/128", "fe80::/10", "ff00::/8"]
-
-export function isWithin(inner: Subnet, outer: Subnet): boolean {
-  return inner.prefix >= outer.prefix && subnetsOverlap(inner, outer)
-}
 
 /** The prefixes that the route covers: one, or for `default` all addresses of both families. */
 export function destinationsOf({ to }: Pick<RouteRecord, "to">): string[] {
@@ -84,7 +80,7 @@ export function checkRouteOn(
     throw routeInvalid(to, `network ${network.name} has no addresses`, "a route needs a network with --subnet")
   if (to === DEFAULT_DESTINATION) return
   const destination = parseSubnet(to)
-  const own = subnets.find((subnet) => isWithin(destination, subnet))
+  const own = subnets.find((subnet) => subnetContainsSubnet(subnet, destination))
   if (own) {
     const why = `lies in ${formatSubnet(own)}, which is network ${network.name} itself`
     throw routeInvalid(to, why, "give the network a subnet that differs from the destination")
@@ -93,7 +89,9 @@ export function checkRouteOn(
     const why = `network ${network.name} has no IPv${destination.family} subnet`
     throw routeInvalid(to, why, "a route needs a network with a subnet of its family")
   }
-  const outside = subnets.find((subnet) => subnet.family === destination.family && !isWithin(subnet, destination))
+  const outside = subnets.find(
+    (subnet) => subnet.family === destination.family && !subnetContainsSubnet(destination, subnet),
+  )
   if (device !== undefined && outside) {
     const why = `${formatSubnet(outside)} of network ${network.name} is no part of that LAN`
     throw routeInvalid(to, why, "create the network with an unused part of the LAN as --subnet, or leave out --device")

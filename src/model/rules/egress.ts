@@ -1,10 +1,9 @@
 /** What a workload may reach by the egress of its node, as a function of the cluster state. */
-import { parseSubnet } from "../addresses/ip.ts"
+import { parseSubnet, subnetContainsSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { type EndpointKind, kindOf } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { type NetworkRecord, recordsEgress } from "../networks/network.ts"
-import { isWithin } from "../routing/settings.ts"
 import { selects } from "../services/members.ts"
 import { containsAny, formatSelector, type Selector } from "../services/selector.ts"
 import { STAGES } from "../services/stages.ts"
@@ -133,7 +132,7 @@ export function egressTargetOf(
   if (to.kind === "name") return { ...to, ...outsideOf(clusterState, rule.networkId) }
   if (to.kind !== "addresses") return null
   const own = clusterState.networks.get(rule.networkId)?.subnets ?? []
-  return own.some(({ subnet }) => isWithin(to.subnet, parseSubnet(subnet))) ? null : to
+  return own.some(({ subnet }) => subnetContainsSubnet(parseSubnet(subnet), to.subnet)) ? null : to
 }
 
 function clientSelectorOf(side: RuleSide): Selector | null {

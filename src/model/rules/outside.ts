@@ -1,8 +1,8 @@
 /** Computes what `net:outside` selects on a network: every address except the ones that this file lists. */
-import { canonicalIp, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
+import { canonicalIp, parseIp, parseSubnet, subnetContains, subnetContainsSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { candidateAddresses, isPublicAddress, NOT_PUBLIC } from "../nodes/node-addresses.ts"
-import { DEFAULT_DESTINATION, isWithin } from "../routing/settings.ts"
+import { DEFAULT_DESTINATION } from "../routing/settings.ts"
 
 /** These subnets are parsed once, because each address of a DNS answer is compared with them. */
 const NOT_PUBLIC_SUBNETS = new Map(NOT_PUBLIC.map((each) => [each, parseSubnet(each)]))
@@ -42,7 +42,8 @@ export function isOutside({ except, nodes }: Outside, address: string, onLink: r
 export function subnetsNotOutside(clusterState: ClusterState, networkId: string): string[] {
   const own = clusterState.networks.get(networkId)?.subnets.map(({ subnet }) => subnet) ?? []
   const routed = Array.from(clusterState.routesOf(networkId), ({ to }) => to).filter((to) => to !== DEFAULT_DESTINATION)
-  const isPublic = (text: string) => !NOT_PUBLIC_SUBNETS.values().some((range) => isWithin(parseSubnet(text), range))
+  const isPublic = (text: string) =>
+    !NOT_PUBLIC_SUBNETS.values().some((range) => subnetContainsSubnet(range, parseSubnet(text)))
   return [...NOT_PUBLIC, ...new Set([...own, ...routed].filter(isPublic).sort())]
 }
 

@@ -1,11 +1,10 @@
 /** Names the WireGuard clients whose files a change has outdated. A device keeps the file that it was given. */
 import { listOf } from "../../base/name-list.ts"
-import { parseSubnet } from "../addresses/ip.ts"
+import { parseSubnet, subnetContainsSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { RouteRecord } from "../routing/route.ts"
-import { isWithin } from "../routing/settings.ts"
 import { clientView } from "./client-view.ts"
 import { omittedRoute } from "./file-warnings.ts"
 import type { ClientView } from "./schemas.ts"
@@ -64,7 +63,7 @@ function differenceOf(former: ClientView, present: ClientView): string {
 
 function notCovered(prefixes: readonly string[], others: readonly string[]): string[] {
   const isCovered = (prefix: string) =>
-    others.includes(prefix) || others.some((other) => isWithin(parseSubnet(prefix), parseSubnet(other)))
+    others.includes(prefix) || others.some((other) => subnetContainsSubnet(parseSubnet(other), parseSubnet(prefix)))
   return prefixes.filter((prefix) => !isCovered(prefix))
 }
 

@@ -2,8 +2,9 @@
 import { bareIp, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
 import type { GuestAddress, GuestLease } from "../../model/endpoints/guest.ts"
 import { IPV4_GROUPS } from "../../model/routing/router-routes.ts"
-import { type Bytes, concat, macBytes, maskBytes, sameBytes, uint16 } from "../fields.ts"
+import { type Bytes, concat, macBytes, maskBytes, uint16 } from "../fields.ts"
 import { dhcpFrame, domainList, INFINITE } from "./frames.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 const TYPE = { discover: 1, offer: 2, request: 3, ack: 5, nak: 6, inform: 8 } as const
 /** Option codes of RFC 2132, RFC 3397 (119) and RFC 3442 (121). */
@@ -74,7 +75,7 @@ export function answerDhcp4(message: Uint8Array, lease: GuestLease, own: GuestAd
     [OPTION.end],
   )
   const padding = new Uint8Array(Math.max(0, MESSAGE_MIN_BYTES - reply.length))
-  const isBroadcast = type === TYPE.nak || (message[AT.flags]! & BROADCAST_FLAG && sameBytes(ciaddr, NO_ADDRESS))
+  const isBroadcast = type === TYPE.nak || (message[AT.flags]! & BROADCAST_FLAG && isSameList(ciaddr, NO_ADDRESS))
   return dhcpFrame(lease, serverOf(own), ipBytes(isBroadcast ? "255.255.255.255" : own.address), concat(reply, padding))
 }
 
@@ -84,7 +85,7 @@ function serverOf({ gateway }: GuestAddress): string {
 
 /** Returns true for a DHCP request from this MAC. A request from a DHCP relay agent belongs to another client. */
 function isRequestOf(message: Uint8Array, mac: string): boolean {
-  const has = (at: number, value: Bytes) => sameBytes(message.subarray(at, at + value.length), value)
+  const has = (at: number, value: Bytes) => isSameList(message.subarray(at, at + value.length), value)
   return has(0, BOOTREQUEST) && has(AT.cookie, COOKIE) && has(AT.chaddr, macBytes(mac)) && has(AT.giaddr, NO_ADDRESS)
 }
 
@@ -111,10 +112,10 @@ function readOptions(bytes: Uint8Array): Options | null {
 function replyType(options: Options, ciaddr: Uint8Array, own: GuestAddress): number | null {
   const type = options.get(OPTION.type)?.[0]
   if (type === TYPE.discover) return TYPE.offer
-  const isOwn = sameBytes(options.get(OPTION.requestedAddress) ?? ciaddr, ipBytes(own.address))
+  const isOwn = isSameList(options.get(OPTION.requestedAddress) ?? ciaddr, ipBytes(own.address))
   if (type === TYPE.inform) return isOwn ? TYPE.ack : null
   const server = options.get(OPTION.serverId)
-  if (type !== TYPE.request || (server && !sameBytes(server, ipBytes(serverOf(own))))) return null
+  if (type !== TYPE.request || (server && !isSameList(server, ipBytes(serverOf(own))))) return null
   return isOwn ? TYPE.ack : TYPE.nak
 }
 

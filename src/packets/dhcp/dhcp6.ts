@@ -1,8 +1,9 @@
 /** A DHCPv6 server (RFC 8415) for one client with a fixed address. It keeps no state. */
 import { ipBytes } from "../../model/addresses/ip.ts"
 import type { GuestAddress, GuestLease } from "../../model/endpoints/guest.ts"
-import { type Bytes, concat, macBytes, readUint16, sameBytes, uint16, uint32 } from "../fields.ts"
+import { type Bytes, concat, macBytes, readUint16, uint16, uint32 } from "../fields.ts"
 import { domainList, INFINITE, labelsOf } from "./frames.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 const TYPE = {
   solicit: 1,
@@ -57,7 +58,7 @@ export function answerDhcp6(message: Uint8Array, lease: GuestLease, own: GuestAd
   const client = find(options, OPTION.clientId)
   const server = find(options, OPTION.serverId)
   if (client ? client.length > DUID_MAX_BYTES : type !== TYPE.informationRequest) return null
-  if (server ? !sameBytes(server, serverId) : TO_ONE_SERVER.includes(type)) return null
+  if (server ? !isSameList(server, serverId) : TO_ONE_SERVER.includes(type)) return null
   const body = replyOptions(type, options, lease, own)
   if (body === null) return null
   const isOffer = type === TYPE.solicit && !find(options, OPTION.rapidCommit)
@@ -76,7 +77,7 @@ function replyOptions(type: number, options: Options, lease: GuestLease, own: Gu
   const association = find(options, OPTION.iaNa)
   if (association && association.length < IA_HEADER_BYTES) return null
   const held = association ? addressesIn(association) : []
-  const foreign = held.filter((address) => !sameBytes(address, ipBytes(own.address)))
+  const foreign = held.filter((address) => !isSameList(address, ipBytes(own.address)))
   switch (type) {
     case TYPE.solicit:
     case TYPE.request:

@@ -6,7 +6,7 @@
 import type { Entry, Session, SnapshotScope } from "../store.ts"
 import { sliceCounter } from "../state/slices.ts"
 import type { StateReader } from "../state/state-reader.ts"
-import { sameBytes } from "../state/verbs.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 /** A validated snapshot. */
 export interface RestoreSource {
@@ -82,5 +82,5 @@ function nextIn(entries: Iterator<Entry>, scope: SnapshotScope): Entry | undefin
 }
 
 function same(a: Entry, b: Entry): boolean {
-  return a.flags === b.flags && a.lease === b.lease && a.lockIndex === b.lockIndex && sameBytes(a.value, b.value)
+  return a.flags === b.flags && a.lease === b.lease && a.lockIndex === b.lockIndex && isSameList(a.value, b.value)
 }

@@ -20,7 +20,8 @@ import { RestoreChunks } from "../snapshot/restore-chunks.ts"
 import { sourceOf, storedSnapshotProblem } from "../snapshot/check.ts"
 import type { Tables } from "../tables/tables.ts"
 import { Tombstones } from "./tombstones.ts"
-import { evaluate, type Evaluated, sameBytes } from "./verbs.ts"
+import { evaluate, type Evaluated } from "./verbs.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 /** The most deleted keys and emptied folders that are remembered one by one. */
 const TOMBSTONES_MAX = 65_536
@@ -234,7 +235,7 @@ export class StateMachine extends StateReader {
     const lease = operation.lease === undefined ? (before?.lease ?? null) : operation.lease
     const flags = operation.flags ?? 0n
     if (before && before.flags === flags && before.lease === lease && before.lockIndex === 0) {
-      if (sameBytes(before.value, value)) return 0
+      if (isSameList(before.value, value)) return 0
     }
     const createRevision = before?.createRevision ?? revision
     const entry: Entry = { key, value, flags, createRevision, modRevision: revision, lockIndex: 0, lease }

@@ -6,6 +6,7 @@
 import type { Entry, KvProblemCode, KvVerb } from "../store.ts"
 import type { StateReader } from "./state-reader.ts"
 import { StagedChanges } from "./staged-changes.ts"
+import { isSameList } from "../../base/same-list.ts"
 
 /** The most bytes that the verbs of one transaction may read. */
 const KV_RESULT_MAX_BYTES = 67_108_864
@@ -126,7 +127,7 @@ class Evaluation implements Evaluated {
       before?.flags === flags &&
       before.lease === lease &&
       before.lockIndex === lockIndex &&
-      sameBytes(before.value, value)
+      isSameList(before.value, value)
     if (same) return this.#result(before, index)
     const createRevision = before?.createRevision ?? this.#revision
     const entry: Entry = { key, value, flags, createRevision, modRevision: this.#revision, lockIndex, lease }
@@ -151,10 +152,4 @@ class Evaluation implements Evaluated {
 
 function emptyEntry(key: string): Entry {
   return { key, value: NO_BYTES, flags: 0n, createRevision: 0, modRevision: 0, lockIndex: 0, lease: null }
-}
-
-export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  if (a.length !== b.length) return false
-  for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false
-  return true
 }

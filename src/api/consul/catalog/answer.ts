@@ -8,6 +8,7 @@ import { renderJson } from "../../render-json.ts"
 import type { Answer } from "./answer-cache.ts"
 import { CatalogReader } from "./reader.ts"
 import { type Scope, Selection } from "./selection.ts"
+import { isSameList } from "../../../base/same-list.ts"
 
 export interface CatalogRead {
   scope: Scope
@@ -55,12 +56,8 @@ async function waitForChange(call: ConsulCall, scope: Scope): Promise<number> {
     await (fairTurn(call) ?? takeTurn())
     if (signal.aborted || performance.now() >= end) return revision
     selection = new Selection(await CatalogReader.of(node, store), scope, askedNode)
-    if (!isSame(selection.version, version)) return revision
+    if (!isSameList(selection.version, version)) return revision
   }
-}
-
-function isSame(a: readonly unknown[], b: readonly unknown[]): boolean {
-  return a.length === b.length && a.every((each, at) => each === b[at])
 }
 
 /**

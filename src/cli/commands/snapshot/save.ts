@@ -6,6 +6,7 @@ import type { Context } from "../../context.ts"
 import { plural } from "../../render/text.ts"
 import { inspect, snapshotDocument } from "../../snapshot-file.ts"
 import { takeStdout } from "../../preconditions.ts"
+import { teeChunks } from "../../../base/tee-chunks.ts"
 
 export const snapshotSave = defineCommand({
   path: ["snapshot", "save"],
@@ -48,15 +49,4 @@ async function toFile(file: string, kv: KvClient): Promise<SnapshotInfo> {
     const { chunks } = await kv.saveSnapshot({ signal })
     return inspect(teeChunks(chunks, put), file)
   })
-}
-
-/** Passes each chunk to `put`, and then yields it. */
-async function* teeChunks(
-  chunks: AsyncIterable<Uint8Array>,
-  put: (chunk: Uint8Array) => Promise<void>,
-): AsyncGenerator<Uint8Array> {
-  for await (const chunk of chunks) {
-    await put(chunk)
-    yield chunk
-  }
 }
