@@ -2,7 +2,7 @@
 import { durationMs } from "../base/duration.ts"
 
 const DATE_AND_TIME =
-  /^(?:(?<date>\d{4}-\d\d-\d\d)(?:[T ]|$))?(?:(?<hour>\d\d?)(?<rest>:\d\d(?::\d\d(?:\.\d+)?)?) ?(?<zone>Z|UTC|[+-]\d\d:?\d\d)?)?$/
+  /^(?:(?<date>\d{4}-\d\d-\d\d)(?:[T ]|$))?(?:(?<hour>\d\d?)(?<rest>:\d\d(?::\d\d(?:\.\d+)?)?) ?(?<zone>Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?)?$/
 /** A unit of a duration as a word. Its first letter is the unit of `durationMs`. */
 const UNIT_WORD = / ?(sec|second|min|minute|hour|day|week)s?\b ?/g
 
@@ -19,7 +19,9 @@ export function parseTime(text: string, nowMs: number): number | null {
   const { date = localTime(nowMs).slice(0, 10), hour = "0", rest = ":00", zone = "" } = groups
   // Check that the day exists, because `Date.parse` turns 30 February into a day of March.
   if (new Date(`${date}T00:00Z`).toJSON()?.slice(0, 10) !== date) return null
-  const offset = zone === "UTC" ? "Z" : zone.replace(/(\d\d)(\d\d)/, "$1:$2")
+  const offset = zone
+    .replace(/UTC|GMT/, "Z")
+    .replace(/(\d\d):?(\d\d)?/, (_, hours, minutes = "00") => `${hours}:${minutes}`)
   const ms = Date.parse(`${date}T${hour.padStart(2, "0")}${rest}${offset}`)
   return Number.isNaN(ms) ? null : ms
 }
