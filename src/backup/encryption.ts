@@ -8,7 +8,7 @@ import { snapshotHeader } from "../store/snapshot/header.ts"
 import { AGE_HEADER_MAX_BYTES, type AgeHeader, backupInvalid, factsArguments, parseAgeHeader } from "./age-header.ts"
 import { type BackupInfo, inspectContents } from "./contents.ts"
 import { type Seal, sealingSpelling, type Secret, spellingsOf } from "./keys.ts"
-import { teeChunks } from "../base/tee-chunks.ts"
+import { teeChunks } from "../store/snapshot/tee-chunks.ts"
 
 export interface SealOptions {
   seal: Seal

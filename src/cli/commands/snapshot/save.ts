@@ -6,7 +6,7 @@ import type { Context } from "../../context.ts"
 import { plural } from "../../render/text.ts"
 import { inspect, snapshotDocument } from "../../snapshot-file.ts"
 import { takeStdout } from "../../preconditions.ts"
-import { teeChunks } from "../../../base/tee-chunks.ts"
+import { teeChunks } from "../../../store/snapshot/tee-chunks.ts"
 
 export const snapshotSave = defineCommand({
   path: ["snapshot", "save"],
