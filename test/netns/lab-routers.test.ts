@@ -5,6 +5,7 @@ import { resolve } from "node:path"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { done, LabCommands } from "./lab-commands.ts"
+import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 /** Shared by the machine and all workloads. */
 const DIR = "/var/lib/shared"
@@ -191,7 +192,9 @@ describeAsRoot("a lab with routers", () => {
     const { stdout } = await machine.run([process.execPath, "-e", IMPATIENT_UP])
     expect(stdout).toMatch(/workload slow: exec\[0\] `.*` did not end within the limit of 1 s/)
     expect(machine.host.read(`${DIR}/slow`)).toBe("run\nrun\n")
-    expect((await machine.run(["ps", "-eo", "args"])).stdout).not.toMatch(/^sleep 2000/m)
+    // A killed process is listed until it has had a processor to exit on.
+    const hasEnded = async () => !/^sleep 2000/m.test((await machine.run(["ps", "-eo", "args"])).stdout)
+    await eventually("both runs of the command have ended", hasEnded, WAIT_TIMEOUT_MS)
   })
 
   test("a workload whose command still waits for exec ends by SIGTERM", async () => {
