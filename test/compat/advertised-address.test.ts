@@ -1,4 +1,4 @@
-/** The default address of a joining node depends on the release that founded the cluster. */
+/** The address of a node without `--advertise`, also in a cluster from a release that chose another one. */
 import { expect } from "bun:test"
 import { ovlCommand, type TestNode, withCluster } from "../support/cluster.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
@@ -23,7 +23,7 @@ const serve = (node: TestNode) => node.launch(["serve", "--name", "n1", "--adver
 const join = (node: TestNode, server: TestNode) =>
   node.launch(["join", FIRST, "--name", "n2", "--token", server.ovl("token create")])
 
-test("in an upgraded cluster of 0.5.0, a node takes the default route's address and warns until it follows the hint", () =>
+test("a node that joins an upgraded cluster of 0.5.0 takes the address of its route", () =>
   withPrivateNetwork(async ({ nodes }) => {
     const [one, two] = nodes as [TestNode, TestNode]
     one.program = before
@@ -32,6 +32,19 @@ test("in an upgraded cluster of 0.5.0, a node takes the default route's address 
     one.program = ovlCommand()
     await serve(one)
     await join(two, one)
+    expect(two.status().node.address).toBe(SECOND)
+  }))
+
+test("a node that has joined with 0.5.0 keeps the default route's address, and warns until it follows the hint", () =>
+  withPrivateNetwork(async ({ nodes }) => {
+    const [one, two] = nodes as [TestNode, TestNode]
+    for (const node of nodes) node.program = before
+    await serve(one)
+    await join(two, one)
+    for (const node of [two, one]) await node.stop()
+    for (const node of nodes) node.program = ovlCommand()
+    await serve(one)
+    await two.launch(["join"])
     expect(two.status().node.address).toBe(two.address)
     await until(() => problemCodes(two).includes("address_off_route"), "the warning")
     const { hint } = two.status().problems.find(({ code }) => code === "address_off_route")!

@@ -8,6 +8,10 @@ export function openProbeSocket(): ProbeSocket {
   return { send: () => null, canReceive: () => false, watchFrames: () => null, close: () => {} }
 }
 
+export function cutsMergedVxlan(): boolean {
+  return false
+}
+
 export class ClusterStateCache implements Pick<real.ClusterStateCache, keyof real.ClusterStateCache> {
   readonly failure = null
   readonly keepsRemovedAccess = false
