@@ -8,14 +8,14 @@ import type { KindOf, Plural, ViewOf } from "../model/resources.ts"
 import { type Command, defineCommand, type Task } from "./command.ts"
 import { forEachName } from "./for-each-name.ts"
 import type { Argument, ArgumentTable, OptionTable } from "./option.ts"
-import { type Column, table } from "./render/text.ts"
+import { type Columns, table } from "./render/text.ts"
 import { allTenantsOption } from "./tenant-option.ts"
 import { pointToUndo } from "./undo-notice.ts"
 import { takesTenant } from "../model/tenants/tenant-hints.ts"
 import { tenantOf } from "../model/name-rule.ts"
 
 /** The column that `--all-tenants` puts first in a table. */
-export const TENANT_COLUMN: Column<unknown> = { title: "TENANT", text: (view) => tenantOf(view as { tenant?: string }) }
+const TENANT_COLUMN: Columns<unknown> = { TENANT: (view) => tenantOf(view as { tenant?: string }) }
 
 export interface Noun<P extends Plural> {
   plural: P
@@ -29,7 +29,7 @@ type Declaration = Pick<Command, "summary" | "details" | "examples"> & { options
 interface Listing<View> extends Declaration {
   /** The command's arguments, which are sent in the request's query like the options. */
   arguments?: ArgumentTable
-  columns(views: readonly View[], nowMs: number): readonly Column<View>[]
+  columns(views: readonly View[], nowMs: number): Columns<View>
   /** Returns the word that `-q` prints for a record. */
   word(view: View): string
   /** Lines for stderr, after the table. */
@@ -51,7 +51,7 @@ export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, l
       const views = await (await context.client()).list(plural, query)
       context.writeResult(views, () => {
         if (context.settings.quiet) return views.map((view) => `${word(view)}\n`).join("")
-        return table([...(isOfAll ? [TENANT_COLUMN] : []), ...columns(views, context.now())], views)
+        return table({ ...(isOfAll && TENANT_COLUMN), ...columns(views, context.now()) }, views)
       })
       const { json, quiet } = context.settings
       for (const line of json || quiet ? [] : (notes?.(views) ?? [])) context.notice(line)

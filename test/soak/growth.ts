@@ -33,18 +33,17 @@ export function chart(values: readonly number[]): string {
 }
 
 export function growthTable(all: readonly Series[]): string {
-  const thirds = ["FIRST", "MIDDLE", "LAST"].map((title, at) => ({
-    title,
-    text: (series: Series) => levels(series)[at]!.toFixed(0),
-  }))
+  const third = (at: number) => (series: Series) => levels(series)[at]!.toFixed(0)
   return table<Series>(
-    [
-      { title: "MACHINE", text: ({ machine }) => machine },
-      { title: "FIGURE", text: ({ name }) => name },
-      { title: "OVER TIME", text: ({ values }) => chart(values) },
-      ...thirds,
-      { title: "VERDICT", text: verdictOf },
-    ],
+    {
+      MACHINE: ({ machine }) => machine,
+      FIGURE: ({ name }) => name,
+      "OVER TIME": ({ values }) => chart(values),
+      FIRST: third(0),
+      MIDDLE: third(1),
+      LAST: third(2),
+      VERDICT: verdictOf,
+    },
     all,
   )
 }

@@ -7,7 +7,7 @@ import {
   type KernelView,
 } from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import { type Column, escapeControls, table } from "./text.ts"
+import { type Columns, escapeControls, table } from "./text.ts"
 
 /** Maximum number of lines for each kind of object, such as FDB entries. */
 const KERNEL_ROWS_SHOWN_MAX = 50
@@ -20,13 +20,13 @@ interface Line {
   text: string
 }
 
-const COLUMNS: readonly Column<Line>[] = [
-  { title: "STATE", text: (line) => line.state },
-  { title: "OBJECT", text: (line) => line.object },
-  { title: "DEVICE", text: (line) => line.device },
-  { title: "ENDPOINT", text: (line) => line.endpoint },
-  { title: "IN THE KERNEL", text: (line) => line.text },
-]
+const COLUMNS: Columns<Line> = {
+  STATE: (line) => line.state,
+  OBJECT: (line) => line.object,
+  DEVICE: (line) => line.device,
+  ENDPOINT: (line) => line.endpoint,
+  "IN THE KERNEL": (line) => line.text,
+}
 
 /**
  * Formats a network's kernel state: a line of totals, then a line for each object; one that differs has a second line

@@ -3,10 +3,7 @@ import { plural } from "../../base/name-list.ts"
 import { relativeTime, alignedFacts, table, escapeControls } from "./text.ts"
 
 test("tables are aligned, without trailing spaces", () => {
-  const columns = [
-    { title: "NAME", text: (row: [string, string]) => row[0] },
-    { title: "X", text: (row: [string, string]) => row[1] },
-  ]
+  const columns = { NAME: (row: [string, string]) => row[0], X: (row: [string, string]) => row[1] }
   expect(
     table(columns, [
       ["a", "1"],
@@ -14,6 +11,13 @@ test("tables are aligned, without trailing spaces", () => {
     ]),
   ).toBe("NAME     X\na        1\nlonger\n")
   expect(table(columns, [])).toBe("NAME   X\n")
+})
+
+test("a table shows numbers and missing values, and leaves out a column that is false", () => {
+  const rows = [{ count: 0 }, { count: null }, {}]
+  expect(table<{ count?: number | null }>({ HIDDEN: false, COUNT: ({ count }) => count }, rows)).toBe(
+    "COUNT\n0\n-\n-\n",
+  )
 })
 
 test("facts", () => {
@@ -47,10 +51,10 @@ test("plurals", () => {
 })
 
 test("columns stay aligned with wide characters and combining marks", () => {
-  const columns = [0, 1].map((at) => ({ title: "T", text: (row: string[]) => row[at]! }))
+  const columns = { T: (row: string[]) => row[0], U: (row: string[]) => row[1] }
   const rows = [
     ["日本", "a"],
     ["e\u0301", "b"],
   ]
-  expect(table(columns, rows)).toBe("T      T\n日本   a\ne\u0301      b\n")
+  expect(table(columns, rows)).toBe("T      U\n日本   a\ne\u0301      b\n")
 })

@@ -3,18 +3,20 @@ import { foreignByte } from "../../base/byte-text.ts"
 import { plural } from "../../base/name-list.ts"
 import { TERMINAL_CONTROLS, unicodeEscape } from "../../base/terminal-controls.ts"
 
-/** A column: its title, and the text of a row in it. */
-export interface Column<Row> {
-  title: string
-  text(row: Row): string
-}
+/**
+ * The cell of a row for each column's title, in the order of the columns. A cell without a value is shown as `-`. A
+ * column that is `false` is left out.
+ */
+export type Columns<Row> = Readonly<Record<string, ((row: Row) => string | number | null | undefined) | false>>
 
 const GAP = "   "
 
 /** Aligned columns with a heading line, like docker's. */
-export function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
-  const lines = [columns.map((c) => c.title), ...rows.map((row) => columns.map((c) => escapeControls(c.text(row))))]
-  const widths = columns.map((_, at) => Math.max(...lines.map((line) => Bun.stringWidth(line[at]!))))
+export function table<Row>(columns: Columns<Row>, rows: readonly Row[]): string {
+  const titles = Object.keys(columns).filter((title) => columns[title])
+  const cells = Object.values(columns).filter((cell) => cell !== false)
+  const lines = [titles, ...rows.map((row) => cells.map((cell) => escapeControls(String(cell(row) ?? "-"))))]
+  const widths = titles.map((_, at) => Math.max(...lines.map((line) => Bun.stringWidth(line[at]!))))
   const padded = lines.map((line) => line.map((cell, at) => padCell(cell, widths[at]!)))
   return padded.map((line) => `${line.join(GAP).trimEnd()}\n`).join("")
 }

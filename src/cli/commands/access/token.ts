@@ -138,12 +138,10 @@ export const tokenGenerate = defineCommand({
   },
 })
 
-const TENANTS_COLUMN = {
-  title: "TENANTS",
-  text: ({ tenant, tenants }: TokenView) => tenant ?? tenants?.join(",") ?? ALL_TENANTS,
+function tenantsText({ tenant, tenants }: TokenView): string {
+  return tenant ?? tenants?.join(",") ?? ALL_TENANTS
 }
 
-const NAME_COLUMN = { title: "NAME", text: ({ name }: TokenView) => name ?? "-" }
 /** At most this many nodes are named in one cell of the table. */
 const NODES_SHOWN_MAX = 3
 
@@ -171,18 +169,18 @@ export const tokenLs = listCommand(TOKENS, {
     { what: "All valid tokens", line: "ovl token ls" },
     { what: "Revoke all of them", line: "ovl token rm $(ovl token ls -q)" },
   ],
-  columns: (tokens, nowMs) => [
-    { title: "ID", text: (token) => token.id },
-    { title: "ROLE", text: tokenKind },
-    ...(tokens.some(({ tenant, tenants }) => tenant ?? tenants) ? [TENANTS_COLUMN] : []),
-    { title: "USES LEFT", text: (token) => (token.usesLeft === null ? "any" : String(token.usesLeft)) },
-    { title: "EXPIRES", text: (token) => relativeTime(token.expires, nowMs) },
-    { title: "CREATED", text: (token) => relativeTime(token.created, nowMs) },
-    { title: "BY", text: creatorText },
-    { title: "LAST USED", text: (token) => lastUseText(token, nowMs) },
-    { title: "NODES", text: nodesText },
-    ...(tokens.some(({ name }) => name) ? [NAME_COLUMN] : []),
-  ],
+  columns: (tokens, nowMs) => ({
+    ID: (token) => token.id,
+    ROLE: tokenKind,
+    TENANTS: tokens.some(({ tenant, tenants }) => tenant ?? tenants) && tenantsText,
+    "USES LEFT": (token) => token.usesLeft ?? "any",
+    EXPIRES: (token) => relativeTime(token.expires, nowMs),
+    CREATED: (token) => relativeTime(token.created, nowMs),
+    BY: creatorText,
+    "LAST USED": (token) => lastUseText(token, nowMs),
+    NODES: nodesText,
+    NAME: tokens.some(({ name }) => name) && (({ name }) => name),
+  }),
   word: ({ id }) => id,
   warn(context, tokens) {
     context.warnOf(tokensFromFuture(tokens, context.now()))

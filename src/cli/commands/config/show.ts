@@ -3,7 +3,7 @@ import { type Command, defineCommand } from "../../command.ts"
 import { configKeyOf, type GivenOption, type Option, type OptionTable, type Origin, variableOf } from "../../option.ts"
 import { configKeys, type Configuration, loadConfiguration } from "../../parse/config-file.ts"
 import { GLOBAL_OPTIONS } from "../../global-options.ts"
-import { type Column, table } from "../../render/text.ts"
+import { type Columns, table } from "../../render/text.ts"
 import { type Environment, resolveOptions } from "../../parse/resolve-options.ts"
 
 /**
@@ -41,14 +41,14 @@ export const configShow = (loadCommands: () => Promise<readonly Command[]>): Com
     },
   })
 
-function columnsFor(keys: ReadonlyMap<string, Option>): readonly Column<EffectiveOption>[] {
-  return [
-    { title: "KEY", text: ({ key }) => key },
-    { title: "VALUE", text: (each) => [shownValue(each, keys) ?? "-"].flat().join(",") || "-" },
-    { title: "ORIGIN", text: ({ origin, source }) => source ?? origin },
-    { title: "OPTION", text: ({ option }) => `--${option}` },
-    { title: "VARIABLE", text: ({ variable }) => variable },
-  ]
+function columnsFor(keys: ReadonlyMap<string, Option>): Columns<EffectiveOption> {
+  return {
+    KEY: ({ key }) => key,
+    VALUE: (each) => [shownValue(each, keys) ?? "-"].flat().join(",") || "-",
+    ORIGIN: ({ origin, source }) => source ?? origin,
+    OPTION: ({ option }) => `--${option}`,
+    VARIABLE: ({ variable }) => variable,
+  }
 }
 
 /** Returns the value as the configuration file would have it: a duration gets its unit. */

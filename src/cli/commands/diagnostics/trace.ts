@@ -6,7 +6,7 @@ import { defineCommand } from "../../command.ts"
 import { withExitedWorkload } from "../../exited-workload.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
-import { type Column, table } from "../../render/text.ts"
+import { type Columns, table } from "../../render/text.ts"
 import { usageError } from "../../usage-error.ts"
 
 export const trace = defineCommand({
@@ -97,13 +97,13 @@ function parsePort(text: string): Pick<TraceRequest, "port" | "protocol"> {
   throw usageError("option_value_invalid", message, "write N[/tcp|udp], such as 5432 or 53/udp")
 }
 
-const COLUMNS: readonly Column<TraceHop>[] = [
-  { title: "STATE", text: ({ ok, code }) => (code === "path_lossy" ? "lossy" : ok ? "ok" : "broken") },
-  { title: "WAY", text: ({ direction }) => direction },
-  { title: "NODE", text: ({ node }) => node },
-  { title: "AT", text: ({ at }) => at },
-  { title: "DETAIL", text: ({ detail }) => detail },
-]
+const COLUMNS: Columns<TraceHop> = {
+  STATE: ({ ok, code }) => (code === "path_lossy" ? "lossy" : ok ? "ok" : "broken"),
+  WAY: ({ direction }) => direction,
+  NODE: ({ node }) => node,
+  AT: ({ at }) => at,
+  DETAIL: ({ detail }) => detail,
+}
 
 function traceBroken(from: string, to: string, hop: TraceHop): OvlError {
   const { node, at, detail, code } = hop

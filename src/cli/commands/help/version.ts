@@ -3,14 +3,14 @@ import type { NodeView } from "../../../model/nodes/node.ts"
 import { OvlError } from "../../../base/errors.ts"
 import { defineCommand } from "../../command.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
-import { type Column, table } from "../../render/text.ts"
+import { type Columns, table } from "../../render/text.ts"
 
-const COLUMNS: readonly Column<NodeView>[] = [
-  { title: "NODE", text: ({ name }) => name },
-  { title: "VERSION", text: ({ version }) => version },
-  { title: "ROLE", text: ({ role }) => role },
-  { title: "STATE", text: ({ state }) => state },
-]
+const COLUMNS: Columns<NodeView> = {
+  NODE: ({ name }) => name,
+  VERSION: ({ version }) => version,
+  ROLE: ({ role }) => role,
+  STATE: ({ state }) => state,
+}
 
 export const version = defineCommand({
   path: ["version"],

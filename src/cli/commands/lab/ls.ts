@@ -1,7 +1,7 @@
 import type { LabView } from "../../../lab/list.ts"
 import { defineCommand } from "../../command.ts"
 import { LAB_OPTIONS } from "../../lab/options.ts"
-import { type Column, table } from "../../render/text.ts"
+import { type Columns, table } from "../../render/text.ts"
 
 export const labLs = defineCommand({
   path: ["lab", "ls"],
@@ -39,17 +39,13 @@ export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): stri
     const hosts: LabView["hosts"] = lab.hosts.length > 0 ? lab.hosts : [{ name: "-", daemon: null }]
     return hosts.map((host) => ({ lab: lab.name, ...host }))
   })
-  const site: Column<(typeof rows)[number]> = {
-    title: "SITE",
-    text: (row) => (row.site === row.name ? `${row.site} (router)` : (row.site ?? "-")),
-  }
-  return table(
-    [
-      { title: "LAB", text: (row) => row.lab },
-      { title: "HOST", text: (row) => row.name },
-      { title: "DAEMON", text: (row) => (row.power === "off" ? "powered off" : String(row.daemon ?? "-")) },
-      ...(rows.some((row) => row.site) ? [site] : []),
-    ],
+  return table<(typeof rows)[number]>(
+    {
+      LAB: (row) => row.lab,
+      HOST: (row) => row.name,
+      DAEMON: (row) => (row.power === "off" ? "powered off" : row.daemon),
+      SITE: rows.some((row) => row.site) && (({ site, name }) => (site === name ? `${site} (router)` : site)),
+    },
     rows,
   )
 }
@@ -58,12 +54,12 @@ async function faultTable(labs: readonly LabView[]): Promise<string> {
   const rows = labs.flatMap(({ name, faults }) => faults.map((fault) => ({ lab: name, ...fault })))
   if (rows.length === 0) return ""
   const { effectText, endsText, timeLeftText } = await import("../../../lab/faults/fault.ts")
-  const columns: Column<(typeof rows)[number]>[] = [
-    { title: "LAB", text: (row) => row.lab },
-    { title: "BETWEEN", text: endsText },
-    { title: "FAULT", text: effectText },
-    { title: "SET BY", text: (row) => row.source },
-    { title: "STATE", text: (row) => (row.inForce ? "in force" : `not in force: ${row.problem}`) + timeLeftText(row) },
-  ]
+  const columns: Columns<(typeof rows)[number]> = {
+    LAB: (row) => row.lab,
+    BETWEEN: endsText,
+    FAULT: effectText,
+    "SET BY": (row) => row.source,
+    STATE: (row) => (row.inForce ? "in force" : `not in force: ${row.problem}`) + timeLeftText(row),
+  }
   return `\n${table(columns, rows)}`
 }

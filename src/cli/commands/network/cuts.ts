@@ -5,15 +5,15 @@ import type { Cut, UpdatePreview } from "../../../model/flows/cuts.ts"
 import { flowPortText } from "../../../model/flows/text.ts"
 import { requireConsent } from "../../consent.ts"
 import type { BaseContext, Context } from "../../context.ts"
-import { type Column, linesText, table } from "../../render/text.ts"
+import { type Columns, linesText, table } from "../../render/text.ts"
 
-const COLUMNS: Column<Cut>[] = [
-  { title: "FROM", text: ({ from }) => from },
-  { title: "TO", text: ({ to, toKind }) => (toKind === "service" ? `${to} (service)` : to) },
-  { title: "PORT", text: flowPortText },
-  { title: "RECORDED", text: ({ recorded }) => String(recorded) },
-  { title: "OPEN", text: ({ open, mayGoOn }) => (mayGoOn ? `${open} (may go on)` : String(open)) },
-]
+const COLUMNS: Columns<Cut> = {
+  FROM: ({ from }) => from,
+  TO: ({ to, toKind }) => (toKind === "service" ? `${to} (service)` : to),
+  PORT: flowPortText,
+  RECORDED: ({ recorded }) => recorded,
+  OPEN: ({ open, mayGoOn }) => (mayGoOn ? `${open} (may go on)` : open),
+}
 
 export function writeDryRun(context: BaseContext, preview: UpdatePreview): void {
   const { network, changes, cuts } = preview

@@ -4,7 +4,7 @@ import { isRouterEndpoint, ROUTE_PROGRAM, DOCKER_PROGRAM } from "../../../model/
 import { formatExposedPort } from "../../../model/endpoints/host-device.ts"
 import { defineCommand } from "../../command.ts"
 import { forEachName } from "../../for-each-name.ts"
-import { type Column, escapeControls, relativeTime } from "../../render/text.ts"
+import { escapeControls, relativeTime } from "../../render/text.ts"
 import { inspectCommand, listCommand, referenceTo } from "../../resource-commands.ts"
 import { formatPublished } from "../../../model/ports/port-mapping-text.ts"
 
@@ -13,34 +13,18 @@ const ENDPOINTS = { plural: "endpoints", kind: "endpoint", task: "Networks" } as
 /** Length of a short container id in `podman ps` and `crictl ps`. */
 const OWNER_ID_CHARS = 12
 
-/** The OWNER column, shown only if an endpoint belongs to a container, a guest or a host. */
-const OWNER: Column<EndpointView> = {
-  title: "OWNER",
-  text: ({ owner, host }) => {
-    if (host) return ["host", ...host.expose.map(formatExposedPort)].join(" ")
-    if (isRouterEndpoint({ owner })) return ROUTE_PROGRAM
-    return owner ? `${owner.program} ${owner.id.slice(0, OWNER_ID_CHARS)}` : ""
-  },
+/** Formats the container, guest or host that an endpoint belongs to. */
+function ownerText({ owner, host }: EndpointView): string {
+  if (host) return ["host", ...host.expose.map(formatExposedPort)].join(" ")
+  if (isRouterEndpoint({ owner })) return ROUTE_PROGRAM
+  return owner ? `${owner.program} ${owner.id.slice(0, OWNER_ID_CHARS)}` : ""
 }
 
-/**
- * The HANDSHAKE column, shown only if a WireGuard client is listed. Such an endpoint is `up` even while the client's
- * device is off.
- */
-function handshakeColumn(nowMs: number): Column<EndpointView> {
-  return {
-    title: "HANDSHAKE",
-    text({ wireguard }) {
-      if (!wireguard) return ""
-      if (wireguard.lastHandshake === undefined) return "unknown"
-      return wireguard.lastHandshake === null ? "none" : relativeTime(wireguard.lastHandshake, nowMs)
-    },
-  }
-}
-
-/** The EXPIRES column, shown only if a WireGuard client with `--ttl` is listed. */
-function expiresColumn(nowMs: number): Column<EndpointView> {
-  return { title: "EXPIRES", text: ({ owner }) => (owner?.expires ? relativeTime(owner.expires, nowMs) : "") }
+/** Formats the last handshake of a WireGuard client, whose endpoint is `up` even while the client's device is off. */
+function handshakeText({ wireguard }: EndpointView, nowMs: number): string {
+  if (!wireguard) return ""
+  if (wireguard.lastHandshake === undefined) return "unknown"
+  return wireguard.lastHandshake === null ? "none" : relativeTime(wireguard.lastHandshake, nowMs)
 }
 
 const ALIASES_SHOWN = 6
@@ -50,29 +34,16 @@ function chosenAliases({ aliases = [], owner }: EndpointView): string[] {
   return aliases.filter((alias) => alias !== owner?.id.slice(0, OWNER_ID_CHARS))
 }
 
-/** The ALIASES column, shown only if an endpoint has an alias. */
-const ALIASES: Column<EndpointView> = {
-  title: "ALIASES",
-  text(endpoint) {
-    const aliases = chosenAliases(endpoint)
-    const more = aliases.length > ALIASES_SHOWN ? ` +${aliases.length - ALIASES_SHOWN}` : ""
-    return aliases.slice(0, ALIASES_SHOWN).join(",") + more
-  },
+function aliasesText(endpoint: EndpointView): string {
+  const aliases = chosenAliases(endpoint)
+  const more = aliases.length > ALIASES_SHOWN ? ` +${aliases.length - ALIASES_SHOWN}` : ""
+  return aliases.slice(0, ALIASES_SHOWN).join(",") + more
 }
 
-/** The PORTS column, shown only if ovl publishes a port of a Docker container, which Docker then does not show. */
-const PORTS: Column<EndpointView> = { title: "PORTS", text: ({ ports }) => formatPublished(ports) }
-
-const COLUMNS: readonly Column<EndpointView>[] = [
-  { title: "NAME", text: (endpoint) => endpoint.name },
-  { title: "NETWORK", text: (endpoint) => endpoint.network },
-  { title: "NODE", text: (endpoint) => endpoint.node },
-  { title: "VTEP", text: (endpoint) => endpoint.vtep },
-  { title: "IP", text: ({ ip, ip6 }) => (ip6 && ip6 !== ip ? `${ip} ${ip6}` : (ip ?? "-")) },
-  { title: "MAC", text: (endpoint) => endpoint.mac },
-  { title: "IFNAME", text: (endpoint) => endpoint.ifname },
-  { title: "STATE", text: (endpoint) => endpoint.state },
-]
+/** Whether ovl publishes a port of a Docker container, which Docker then does not show. */
+function hasDockerPorts({ owner, ports }: EndpointView): boolean {
+  return owner?.program === DOCKER_PROGRAM && ports.length > 0
+}
 
 export const endpointLs = listCommand(ENDPOINTS, {
   summary: "List the endpoints of all nodes",
@@ -84,14 +55,23 @@ export const endpointLs = listCommand(ENDPOINTS, {
   options: {
     network: { kind: "text", value: "NET", description: "Only endpoints of this network", format: "network" },
   },
-  columns: (endpoints, nowMs) => [
-    ...COLUMNS,
-    ...(endpoints.some((each) => chosenAliases(each).length > 0) ? [ALIASES] : []),
-    ...(endpoints.some(({ owner, host }) => owner ?? host) ? [OWNER] : []),
-    ...(endpoints.some(({ owner, ports }) => owner?.program === DOCKER_PROGRAM && ports.length > 0) ? [PORTS] : []),
-    ...(endpoints.some(({ wireguard }) => wireguard) ? [handshakeColumn(nowMs)] : []),
-    ...(endpoints.some(({ owner }) => owner?.expires) ? [expiresColumn(nowMs)] : []),
-  ],
+  columns: (endpoints, nowMs) => ({
+    NAME: ({ name }) => name,
+    NETWORK: ({ network }) => network,
+    NODE: ({ node }) => node,
+    VTEP: ({ vtep }) => vtep,
+    IP: ({ ip, ip6 }) => (ip6 && ip6 !== ip ? `${ip} ${ip6}` : ip),
+    MAC: ({ mac }) => mac,
+    IFNAME: ({ ifname }) => ifname,
+    STATE: ({ state }) => state,
+    ALIASES: endpoints.some((each) => chosenAliases(each).length > 0) && aliasesText,
+    OWNER: endpoints.some(({ owner, host }) => owner ?? host) && ownerText,
+    PORTS: endpoints.some(hasDockerPorts) && (({ ports }) => formatPublished(ports)),
+    HANDSHAKE: endpoints.some(({ wireguard }) => wireguard) && ((endpoint) => handshakeText(endpoint, nowMs)),
+    EXPIRES:
+      endpoints.some(({ owner }) => owner?.expires) &&
+      (({ owner }) => (owner?.expires ? relativeTime(owner.expires, nowMs) : "")),
+  }),
   word: ({ name }) => name,
   notes(endpoints) {
     const nodes = new Set(

@@ -10,7 +10,7 @@ import type { BaseContext } from "../../context.ts"
 import { untilInterrupted } from "../../io/interrupt.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
-import { type Column, relativeTime, table } from "../../render/text.ts"
+import { type Columns, relativeTime, table } from "../../render/text.ts"
 import { SINCE, parseSince } from "../../since.ts"
 import { usageError } from "../../usage-error.ts"
 
@@ -47,16 +47,16 @@ export const flows = defineCommand({
   },
 })
 
-function columnsOf(context: BaseContext, isFollowing = false): Column<FlowView>[] {
-  return [
-    { title: "FROM", text: ({ from }) => from },
-    { title: "TO", text: ({ to, toKind }) => (toKind === "service" ? `${to} (service)` : to) },
-    { title: "PORT", text: flowPortText },
-    { title: "VERDICT", text: ({ verdict }) => verdict },
-    { title: "CONNECTIONS", text: ({ connections }) => String(connections) },
-    { title: "LAST", text: ({ last }) => (isFollowing ? last : relativeTime(last, context.now())) },
-    { title: "RULE", text: ({ allowedBy }) => allowedBy ?? "-" },
-  ]
+function columnsOf(context: BaseContext, isFollowing = false): Columns<FlowView> {
+  return {
+    FROM: ({ from }) => from,
+    TO: ({ to, toKind }) => (toKind === "service" ? `${to} (service)` : to),
+    PORT: flowPortText,
+    VERDICT: ({ verdict }) => verdict,
+    CONNECTIONS: ({ connections }) => connections,
+    LAST: ({ last }) => (isFollowing ? last : relativeTime(last, context.now())),
+    RULE: ({ allowedBy }) => allowedBy,
+  }
 }
 
 /** Writes to stderr since when flows were recorded and why some may be missing, and returns the exit status. */

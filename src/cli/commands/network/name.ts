@@ -6,7 +6,7 @@ import { notFound } from "../../../model/lookup.ts"
 import { defineCommand } from "../../command.ts"
 import { forEachName } from "../../for-each-name.ts"
 import { withProgress } from "../../render/progress.ts"
-import { type Column, escapeControls, table } from "../../render/text.ts"
+import { type Columns, escapeControls, table } from "../../render/text.ts"
 import { listCommand } from "../../resource-commands.ts"
 import { pointToUndo } from "../../undo-notice.ts"
 import { OvlError } from "../../../base/errors.ts"
@@ -53,13 +53,13 @@ export const nameAdd = defineCommand({
   },
 })
 
-const COLUMNS: readonly Column<NameView>[] = [
-  { title: "NETWORK", text: ({ network }) => network },
-  { title: "NAME", text: ({ name }) => name },
-  { title: "KIND", text: ({ forward }) => (forward ? "zone" : "record") },
-  { title: "TO", text: ({ to = [], forward = to }) => forward.join(", ") },
-  { title: "ADDRESSES", text: ({ addresses }) => (addresses ? addresses.join(", ") || "none" : "-") },
-]
+const COLUMNS: Columns<NameView> = {
+  NETWORK: ({ network }) => network,
+  NAME: ({ name }) => name,
+  KIND: ({ forward }) => (forward ? "zone" : "record"),
+  TO: ({ to = [], forward = to }) => forward.join(", "),
+  ADDRESSES: ({ addresses }) => (addresses ? addresses.join(", ") || "none" : "-"),
+}
 
 export const nameLs = listCommand(NAMES, {
   summary: "List the records and zones of all networks, or of one",
@@ -73,12 +73,12 @@ export const nameLs = listCommand(NAMES, {
   word: ({ name }) => name,
 })
 
-const TARGET_COLUMNS: readonly Column<NameTarget>[] = [
-  { title: "ADDRESS", text: ({ address }) => address },
-  { title: "WORKLOAD", text: ({ workload = "-", service }) => (service ? `service ${service}` : workload) },
-  { title: "NODE", text: ({ node = "-" }) => node },
-  { title: "NETWORK", text: ({ network = "-" }) => network },
-]
+const TARGET_COLUMNS: Columns<NameTarget> = {
+  ADDRESS: ({ address }) => address,
+  WORKLOAD: ({ workload = "-", service }) => (service ? `service ${service}` : workload),
+  NODE: ({ node }) => node,
+  NETWORK: ({ network }) => network,
+}
 
 export const nameResolve = defineCommand({
   path: ["name", "resolve"],

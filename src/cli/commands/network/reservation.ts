@@ -11,12 +11,12 @@ export const reservationLs = listCommand(
       { what: "Those of all nodes", line: "ovl reservation ls" },
       { what: "Only the containers' names", line: "ovl reservation ls -q" },
     ],
-    columns: () => [
-      { title: "CONTAINER", text: ({ container }) => container },
-      { title: "NETWORK", text: ({ network }) => network },
-      { title: "NODE", text: ({ node }) => node },
-      { title: "IP", text: ({ addresses }) => addresses.join(" ") },
-    ],
+    columns: () => ({
+      CONTAINER: ({ container }) => container,
+      NETWORK: ({ network }) => network,
+      NODE: ({ node }) => node,
+      IP: ({ addresses }) => addresses.join(" "),
+    }),
     word: ({ container }) => container,
   },
 )

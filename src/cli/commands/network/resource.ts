@@ -3,25 +3,22 @@ import { asOvlError } from "../../../base/errors.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import { defineCommand } from "../../command.ts"
 import { DRY_RUN_OPTION } from "../../ended-objects.ts"
-import { type Column, shortId } from "../../render/text.ts"
+import { type Columns, shortId } from "../../render/text.ts"
 import { listCommand, referenceTo } from "../../resource-commands.ts"
 import { enforcesRules } from "../../../model/networks/closed-to.ts"
 
 const NETWORKS = { plural: "networks", kind: "network", task: "Networks" } as const
 
-const COLUMNS: readonly Column<NetworkView>[] = [
-  { title: "NETWORK ID", text: (network) => shortId(network.id) },
-  { title: "NAME", text: (network) => network.name },
-  { title: "DRIVER", text: (network) => network.driver },
-  { title: "SCOPE", text: (network) => network.scope },
-  { title: "VNI", text: (network) => String(network.vni) },
-  { title: "SUBNET", text: (network) => network.subnets.map((subnet) => subnet.subnet).join(", ") || "none" },
-  { title: "ENDPOINTS", text: (network) => String(network.endpoints.length) },
-  { title: "SECURE", text: (network) => (network.secure ? "yes" : "no") },
-]
-
-const CLOSED: Column<NetworkView> = { title: "CLOSED", text: closedText }
-const EGRESS: Column<NetworkView> = { title: "EGRESS", text: egressText }
+const COLUMNS: Columns<NetworkView> = {
+  "NETWORK ID": (network) => shortId(network.id),
+  NAME: (network) => network.name,
+  DRIVER: (network) => network.driver,
+  SCOPE: (network) => network.scope,
+  VNI: (network) => network.vni,
+  SUBNET: (network) => network.subnets.map((subnet) => subnet.subnet).join(", ") || "none",
+  ENDPOINTS: (network) => network.endpoints.length,
+  SECURE: (network) => (network.secure ? "yes" : "no"),
+}
 
 function closedText({ closed, closedTo }: NetworkView): string {
   if (closedTo) return `to ${closedTo.join(", ")}`
@@ -41,11 +38,11 @@ export const networkLs = listCommand(NETWORKS, {
     { what: "All networks", line: "ovl network ls" },
     { what: "Only the names, for a script", line: "ovl network ls --json | jq -r '.[].name'" },
   ],
-  columns: (networks) => [
+  columns: (networks) => ({
     ...COLUMNS,
-    ...(networks.some(enforcesRules) ? [CLOSED] : []),
-    ...(networks.some(({ closedEgress, egressFlows }) => closedEgress || egressFlows) ? [EGRESS] : []),
-  ],
+    CLOSED: networks.some(enforcesRules) && closedText,
+    EGRESS: networks.some(({ closedEgress, egressFlows }) => closedEgress || egressFlows) && egressText,
+  }),
   word: ({ id }) => id,
 })
 

@@ -3,7 +3,7 @@ import type { RouteView } from "../../../model/routing/route.ts"
 import { routeSettings, viaText } from "../../../model/routing/settings.ts"
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
-import type { Column } from "../../render/text.ts"
+import type { Columns } from "../../render/text.ts"
 import { listCommand, removeCommand } from "../../resource-commands.ts"
 import { optionMissing } from "../../usage-error.ts"
 
@@ -65,15 +65,15 @@ export const routeAdd = defineCommand({
   },
 })
 
-const COLUMNS: readonly Column<RouteView>[] = [
-  { title: "ID", text: ({ id }) => id },
-  { title: "NETWORK", text: ({ network }) => network },
-  { title: "TO", text: ({ to }) => to },
-  { title: "FROM", text: ({ from }) => from },
-  { title: "VIA", text: viaText },
-  { title: "NODE", text: ({ node }) => node ?? "-" },
-  { title: "STATE", text: stateText },
-]
+const COLUMNS: Columns<RouteView> = {
+  ID: ({ id }) => id,
+  NETWORK: ({ network }) => network,
+  TO: ({ to }) => to,
+  FROM: ({ from }) => from,
+  VIA: viaText,
+  NODE: ({ node }) => node,
+  STATE: stateText,
+}
 
 export const routeLs = listCommand(ROUTES, {
   summary: "List the routes of all networks, or of one",

@@ -3,7 +3,7 @@ import type { RuleView } from "../../../model/rules/rule.ts"
 import { ruleSettings } from "../../../model/rules/settings.ts"
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
-import type { Column } from "../../render/text.ts"
+import type { Columns } from "../../render/text.ts"
 import { listCommand, removeCommand } from "../../resource-commands.ts"
 import { optionMissing } from "../../usage-error.ts"
 
@@ -50,13 +50,13 @@ export const ruleAdd = defineCommand({
   },
 })
 
-const COLUMNS: readonly Column<RuleView>[] = [
-  { title: "RULE ID", text: ({ id }) => id },
-  { title: "NETWORK", text: ({ network }) => network },
-  { title: "FROM", text: ({ from }) => from },
-  { title: "TO", text: ({ to }) => to },
-  { title: "PORTS", text: ({ ports }) => ports.join(", ") || "all" },
-]
+const COLUMNS: Columns<RuleView> = {
+  "RULE ID": ({ id }) => id,
+  NETWORK: ({ network }) => network,
+  FROM: ({ from }) => from,
+  TO: ({ to }) => to,
+  PORTS: ({ ports }) => ports.join(", ") || "all",
+}
 
 export const ruleLs = listCommand(RULES, {
   summary: "List the rules of all networks, or of one",

@@ -13,7 +13,7 @@ import {
 import { defineCommand } from "../../command.ts"
 import type { OptionTable, OptionValues } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
-import { type Column, escapeControls } from "../../render/text.ts"
+import { type Columns, escapeControls } from "../../render/text.ts"
 import { listCommand, referenceTo, removeCommand } from "../../resource-commands.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
 import { awaitIdleMember } from "../../wait/idle-member.ts"
@@ -270,15 +270,15 @@ export const serviceDrain = defineCommand({
   },
 })
 
-const COLUMNS: readonly Column<ServiceView>[] = [
-  { title: "NAME", text: ({ name }) => name },
-  { title: "NETWORK", text: ({ network }) => network },
-  { title: "VIP", text: ({ vip, vip6 }) => (vip6 && vip6 !== vip ? `${vip} ${vip6}` : vip) },
-  { title: "PORTS", text: ({ ports }) => ports.map(formatServicePort).join(", ") },
-  { title: "PUBLISHED", text: ({ publish, publishFrom }) => formatPublished(publish, publishFrom) || "-" },
-  { title: "CHECK", text: ({ check }) => check },
-  { title: "PASSING", text: passingText },
-]
+const COLUMNS: Columns<ServiceView> = {
+  NAME: ({ name }) => name,
+  NETWORK: ({ network }) => network,
+  VIP: ({ vip, vip6 }) => (vip6 && vip6 !== vip ? `${vip} ${vip6}` : vip),
+  PORTS: ({ ports }) => ports.map(formatServicePort).join(", "),
+  PUBLISHED: ({ publish, publishFrom }) => formatPublished(publish, publishFrom) || "-",
+  CHECK: ({ check }) => check,
+  PASSING: passingText,
+}
 
 function passingText({ members }: ServiceView): string {
   const passing = members.filter(({ health }) => health === "passing")

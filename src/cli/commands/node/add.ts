@@ -3,7 +3,7 @@ import type { Action } from "../../add-hosts/plan.ts"
 import { defineCommand } from "../../command.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { errorJson } from "../../render/error.ts"
-import { type Column, table } from "../../render/text.ts"
+import { type Columns, table } from "../../render/text.ts"
 
 export const nodeAdd = defineCommand({
   path: ["node", "add"],
@@ -81,17 +81,17 @@ const RESULTS: Record<Action, { planned: string; done: string }> = {
   none: { planned: "unchanged", done: "unchanged" },
 }
 
-function columns(dryRun: boolean): Column<HostResult>[] {
+function columns(dryRun: boolean): Columns<HostResult> {
   const resultText = ({ action, done, error }: HostResult) => {
     if (error) return "failed"
     if (action && done) return RESULTS[action].done
     return action && dryRun ? RESULTS[action].planned : "skipped"
   }
-  return [
-    { title: "HOST", text: ({ host }) => host },
-    { title: "NODE", text: ({ node }) => node ?? "-" },
-    { title: "ROLE", text: ({ role }) => role ?? "-" },
-    { title: "VERSION", text: ({ version }) => version ?? "-" },
-    { title: "RESULT", text: resultText },
-  ]
+  return {
+    HOST: ({ host }) => host,
+    NODE: ({ node }) => node,
+    ROLE: ({ role }) => role,
+    VERSION: ({ version }) => version,
+    RESULT: resultText,
+  }
 }

@@ -6,42 +6,24 @@ import { consentOption } from "../../consent.ts"
 import { DRY_RUN_OPTION } from "../../ended-objects.ts"
 import { removeNodes } from "../../removed-nodes.ts"
 import { accessText } from "../../render/node-access.ts"
-import { type Column, escapeControls } from "../../render/text.ts"
+import { type Columns, escapeControls } from "../../render/text.ts"
 import { inspectCommand, listCommand, referenceTo } from "../../resource-commands.ts"
 
 const NODES = { plural: "nodes", kind: "node", task: "Nodes" } as const
 
-const COLUMNS: readonly Column<NodeView>[] = [
-  { title: "NAME", text: (node) => node.name },
-  { title: "ADDRESS", text: (node) => (node.nat ? `${node.address} (NAT)` : node.address) },
-  { title: "ROLE", text: roleOf },
-  { title: "STATE", text: (node) => (node.drained ? `${node.state} (drained)` : node.state) },
-  { title: "VERSION", text: (node) => node.version },
-]
-
-/** The ACCESS column, shown if any node is limited to tenants. */
-const ACCESS_COLUMN: Column<NodeView> = { title: "ACCESS", text: accessText }
-
-/** The TUNNEL column: the WireGuard path from this node to the listed node. */
-const TUNNEL_COLUMN: Column<NodeView> = {
-  title: "TUNNEL",
-  text: ({ tunnel }) => (tunnel ? pathText(tunnel) || "-" : "none"),
-}
-
-/** The PATH column, shown if the path to any node that shares a network with this one is not plain VXLAN. */
-const PATH_COLUMN: Column<NodeView> = {
-  title: "PATH",
-  text: ({ path }) => (path ? pairText({ kind: path.kind, via: null }) : "-"),
-}
-
-function columnsOf(nodes: readonly NodeView[]): Column<NodeView>[] {
+/** PATH and TUNNEL show the paths from this node to the listed node. PATH is left out if all paths are plain VXLAN. */
+function columnsOf(nodes: readonly NodeView[]): Columns<NodeView> {
   const hasDetour = nodes.some(({ path }) => path && path.kind !== "vxlan")
-  return [
-    ...COLUMNS,
-    ...(nodes.some(({ access }) => access) ? [ACCESS_COLUMN] : []),
-    ...(hasDetour ? [PATH_COLUMN] : []),
-    ...(nodes.some(({ tunnel }) => tunnel) ? [TUNNEL_COLUMN] : []),
-  ]
+  return {
+    NAME: (node) => node.name,
+    ADDRESS: (node) => (node.nat ? `${node.address} (NAT)` : node.address),
+    ROLE: roleOf,
+    STATE: (node) => (node.drained ? `${node.state} (drained)` : node.state),
+    VERSION: (node) => node.version,
+    ACCESS: nodes.some(({ access }) => access) && accessText,
+    PATH: hasDetour && (({ path }) => path && pairText({ kind: path.kind, via: null })),
+    TUNNEL: nodes.some(({ tunnel }) => tunnel) && (({ tunnel }) => (tunnel ? pathText(tunnel) || "-" : "none")),
+  }
 }
 
 /** Formats a node's role. A server that has no vote yet is a learner. */

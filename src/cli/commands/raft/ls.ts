@@ -1,22 +1,23 @@
 import type { RaftServerView } from "../../../model/store/raft.ts"
 import { defineCommand } from "../../command.ts"
-import { type Column, table } from "../../render/text.ts"
+import { type Columns, table } from "../../render/text.ts"
 
-const COLUMNS: readonly Column<RaftServerView>[] = [
-  { title: "NAME", text: (server) => server.name },
-  { title: "ADDRESS", text: formatAddress },
-  { title: "ROLE", text: (server) => server.role },
-  { title: "STATE", text: (server) => (server.progress === "snapshot" ? "loading" : server.state) },
-  { title: "MATCH", text: (server) => formatOptional(server.match) },
-  { title: "LAG", text: (server) => formatOptional(server.lag) },
-  { title: "CONTACT", text: (server) => formatContact(server.lastContactMs) },
-]
+const COLUMNS: Columns<RaftServerView> = {
+  NAME: (server) => server.name,
+  ADDRESS: formatAddress,
+  ROLE: (server) => server.role,
+  STATE: (server) => (server.progress === "snapshot" ? "loading" : server.state),
+  MATCH: (server) => server.match,
+  LAG: (server) => server.lag,
+  CONTACT: (server) => formatContact(server.lastContactMs),
+}
 
-const ETCD_COLUMNS: readonly Column<RaftServerView>[] = [
-  ...COLUMNS.slice(0, 2),
-  { title: "ROLE", text: ({ role }) => (role === "leader" ? role : "follower") },
-  { title: "STATE", text: (server) => server.state },
-]
+const ETCD_COLUMNS: Columns<RaftServerView> = {
+  NAME: (server) => server.name,
+  ADDRESS: formatAddress,
+  ROLE: ({ role }) => (role === "leader" ? role : "follower"),
+  STATE: (server) => server.state,
+}
 
 export const raftLs = defineCommand({
   path: ["raft", "ls"],
@@ -39,10 +40,6 @@ export const raftLs = defineCommand({
     if (view.leader === null) context.notice(`there is no leader; this is the view of ${view.source}`)
   },
 })
-
-function formatOptional(value: number | null): string {
-  return value === null ? "-" : String(value)
-}
 
 function formatContact(ms: number | null): string {
   if (ms === null) return "-"

@@ -1,3 +1,4 @@
+import { tenantOf } from "../../../model/name-rule.ts"
 import { withoutLabStart } from "../../../model/workloads/lab-start.ts"
 import { formatPublished } from "../../../model/ports/port-mapping-text.ts"
 import type { WorkloadView } from "../../../model/workloads/workload.ts"
@@ -6,7 +7,6 @@ import { DEGRADED, defineCommand } from "../../command.ts"
 import { nodeOption } from "../../node-option.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { relativeTime, shortId, table } from "../../render/text.ts"
-import { TENANT_COLUMN } from "../../resource-commands.ts"
 import { allTenantsOption } from "../../tenant-option.ts"
 import { usageError } from "../../usage-error.ts"
 
@@ -57,18 +57,18 @@ function workloadTable(
   scope: Record<"all-tenants" | "all-nodes", boolean>,
 ): string {
   return table<WorkloadView>(
-    [
-      ...(scope["all-tenants"] ? [TENANT_COLUMN] : []),
-      { title: "WORKLOAD ID", text: (workload) => shortId(workload.id) },
-      { title: "NAME", text: (workload) => workload.name },
-      ...(scope["all-nodes"] ? [{ title: "NODE", text: (workload: WorkloadView) => workload.node }] : []),
-      { title: "NETWORKS", text: (workload) => workload.networks.join(",") },
-      { title: "PORTS", text: ({ ports }) => formatPublished(ports) || "-" },
-      { title: "STATUS", text: workloadStatus },
-      { title: "PID", text: (workload) => (workload.pid === null ? "-" : String(workload.pid)) },
-      { title: "CREATED", text: (workload) => relativeTime(workload.created, nowMs) },
-      { title: "COMMAND", text: (workload) => shortenCommand(withoutLabStart(workload.command).join(" ")) },
-    ],
+    {
+      TENANT: scope["all-tenants"] && tenantOf,
+      "WORKLOAD ID": (workload) => shortId(workload.id),
+      NAME: (workload) => workload.name,
+      NODE: scope["all-nodes"] && ((workload) => workload.node),
+      NETWORKS: (workload) => workload.networks.join(","),
+      PORTS: ({ ports }) => formatPublished(ports) || "-",
+      STATUS: workloadStatus,
+      PID: (workload) => workload.pid,
+      CREATED: (workload) => relativeTime(workload.created, nowMs),
+      COMMAND: (workload) => shortenCommand(withoutLabStart(workload.command).join(" ")),
+    },
     workloads,
   )
 }
