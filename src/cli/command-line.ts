@@ -15,7 +15,7 @@ import { BrokenPipe } from "./io/io.ts"
 
 import { type ResolvedOptions, resolveOptions } from "./parse/resolve-options.ts"
 import { type BoundArguments, bindArguments } from "./parse/bind-arguments.ts"
-import { COMMAND_TABLE, loadCommands } from "./command-table.ts"
+import { loadCommands, loadCommand } from "./command-table.ts"
 import { findCommand } from "./find-command.ts"
 import { qualifyNames } from "./forms/network.ts"
 import { withDeclaredPorts } from "./forms/port.ts"
@@ -71,7 +71,7 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp(options.get("help")!.given)
   if (isOn(options, "version"))
-    return runCommand(await COMMAND_TABLE.version!(), { options, positionals: [], command: null }, runtime)
+    return runCommand(await loadCommand("version"), { options, positionals: [], command: null }, runtime)
   return runCommand(command, { ...line, options }, runtime)
 }
 

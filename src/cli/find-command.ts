@@ -1,6 +1,6 @@
 /** Finds the command that a line calls, and loads no other one: only the error for a wrong line needs them all. */
 import { type Command, pathsOf } from "./command.ts"
-import { COMMAND_TABLE, loadCommands } from "./command-table.ts"
+import { COMMAND_TABLE, loadCommands, loadCommand } from "./command-table.ts"
 import type { GivenOption } from "./option.ts"
 import { takeGlobalOptions } from "./parse/split-line.ts"
 import { isOption } from "./parse/tokens.ts"
@@ -31,7 +31,7 @@ export async function findCommand(argv: readonly string[]): Promise<Found> {
   if (path.length > 0) throw (await import("./help/unknown-command.ts")).commandMissing(path)
   // Like docker and consul, `-v` alone prints the version.
   if (!before.has("version") && !before.has("verbose")) return { type: "help", path }
-  return { type: "command", command: await COMMAND_TABLE.version!(), before, rest: [] }
+  return { type: "command", command: await loadCommand("version"), before, rest: [] }
 }
 
 /** `ovl help network create` is the same as `ovl network create --help`. */
@@ -46,7 +46,7 @@ async function helpFor(words: readonly string[]): Promise<Found> {
 /** The command with this path or alias; null for a group. `rest` is for the suggestion. Errors: unknown_command. */
 async function commandOrGroup(path: readonly string[], rest: readonly string[]): Promise<Command | null> {
   const name = path.join(" ")
-  if (Object.hasOwn(COMMAND_TABLE, name)) return COMMAND_TABLE[name]!()
+  if (Object.hasOwn(COMMAND_TABLE, name)) return loadCommand(name)
   if (Object.keys(COMMAND_TABLE).some((each) => each.startsWith(`${name} `))) return null
   const siblings = await loadCommands((word) => word === wordsOf(path)[0])
   const command = siblings.find((sibling) => pathsOf(sibling).some((alias) => alias.join(" ") === name))
