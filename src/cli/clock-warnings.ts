@@ -2,14 +2,14 @@
 import { listOf } from "../base/name-list.ts"
 import type { TokenView } from "../model/nodes/node.ts"
 import { CLOCK_SKEW_MAX_MS } from "../model/nodes/wall-clock.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { newProblem, type Problem } from "../model/problem.ts"
 
 /**
  * Prints the `clock_skew` problems of the node's status as warnings, unless `--quiet` is given. Never rejects, because
  * the command's own request has succeeded.
  */
-export async function warnOfClockSkew(context: Pick<Context, "client" | "settings" | "warnOf">): Promise<void> {
+export async function warnOfClockSkew(context: BaseContext): Promise<void> {
   if (context.settings.quiet) return
   const status = await Promise.try(async () => (await context.client()).status()).catch(() => null)
   context.warnOf(status?.problems.filter(({ code }) => code === "clock_skew"))

@@ -87,11 +87,11 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   await checkFormats(command, own, args)
   const settings = { ...settingsOf(globals), tenant: tenantOfCommand(command.path, globals, own) }
   const address = () => daemonAddress(runtime.io, globals)
-  const context = Object.assign(new BaseContext(runtime, settings, { ...globals.origins, ...own.origins }, address), {
-    commandName: nameOf(command),
+  const origins = { ...globals.origins, ...own.origins }
+  const sources = { ...globals.given, ...own.given }
+  const call = { commandName: nameOf(command), origins, sources, given, settings }
+  const context = Object.assign(new BaseContext(runtime, call, address), {
     options: own.values as Context["options"],
-    sources: { ...globals.given, ...own.given },
-    given,
     arguments: args as Context["arguments"],
   })
   for (const message of warnings) context.warn(message)

@@ -1,6 +1,6 @@
 /** Asks before a command destroys what the user may not have meant to. Without a terminal the command is refused. */
 import { OvlError } from "../base/errors.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import type { Io } from "./io/io.ts"
 import { NO_CONFIG_KEY } from "./option.ts"
 import { escapeControls } from "./render/text.ts"
@@ -29,7 +29,7 @@ export interface Loss {
  * Lists the loss and asks on the terminal. Call it before the first change, and only if the option was not given.
  * Errors: consent_missing (conflict) without a terminal, and for any answer but yes.
  */
-export function requireConsent({ io, commandName }: Pick<Context, "io" | "commandName">, loss: Loss): void {
+export function requireConsent({ io, commandName }: BaseContext, loss: Loss): void {
   const { reason, objects, option, effect, done = "nothing was changed" } = loss
   if (canAsk(io)) {
     const lines = [objects.length > 0 ? `${reason}; ${commandName} removes:` : reason, ...objects].map(escapeControls)

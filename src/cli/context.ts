@@ -63,16 +63,7 @@ export interface Runtime {
 
 export interface Context<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable>
   extends BaseContext {
-  /** The command's name in error messages: `network create`. */
-  readonly commandName: string
   readonly options: OptionValues<O>
-  /**
-   * Each option's source, for error messages: `--http`, `OVL_HTTP`, `/etc/ovl/config.yaml:3: http`. No entry for a
-   * default.
-   */
-  readonly sources: Readonly<Record<string, string>>
-  /** The options of the command line, unconverted. */
-  readonly given: ReadonlyMap<string, GivenOption>
   readonly arguments: ArgumentValues<A>
 }
 
@@ -80,9 +71,21 @@ const WRITE_MIN_BYTES = 65_536
 
 /** The part of a context that is the same for all commands. */
 export class BaseContext {
+  /** The command's name in error messages: `network create`. */
+  readonly commandName: string
   /** Where each option's value came from. */
   readonly origins: Readonly<Record<string, Origin>>
+  /**
+   * Each option's source, for error messages: `--http`, `OVL_HTTP`, `/etc/ovl/config.yaml:3: http`. No entry for a
+   * default.
+   */
+  readonly sources: Readonly<Record<string, string>>
+  /** The options of the command line, unconverted. */
+  readonly given: ReadonlyMap<string, GivenOption>
   readonly settings: Settings
+  /** Milliseconds since the epoch. */
+  readonly now: Runtime["now"]
+  readonly sleep: Runtime["sleep"]
   /** Style of stdout; stderr has its own, since only one of them may be a terminal. */
   readonly style: Style
   readonly errorStyle: Style
@@ -94,13 +97,18 @@ export class BaseContext {
 
   constructor(
     runtime: Runtime,
-    settings: Settings,
-    origins: Readonly<Record<string, Origin>>,
+    call: Pick<BaseContext, "commandName" | "origins" | "sources" | "given" | "settings">,
     address: () => Promise<DaemonAddress>,
   ) {
     const { io } = runtime
-    this.origins = origins
+    const { settings } = call
+    this.commandName = call.commandName
+    this.origins = call.origins
+    this.sources = call.sources
+    this.given = call.given
     this.settings = settings
+    this.now = runtime.now
+    this.sleep = runtime.sleep
     this.style = styleFor(io.stdoutIsTerminal, settings.noColor, io.env)
     this.errorStyle = styleFor(io.stderrIsTerminal, settings.noColor, io.env)
     this.io = io
@@ -123,15 +131,6 @@ export class BaseContext {
    */
   async enterUserLabs(): Promise<void> {
     if (!this.io.isRoot) await this.#runtime.enterUserLabs?.(true)
-  }
-
-  /** Milliseconds since the epoch. */
-  now(): number {
-    return this.#runtime.now()
-  }
-
-  sleep(ms: number): Promise<void> {
-    return this.#runtime.sleep(ms)
   }
 
   /** Writes to stdout. A terminal gets a text with its control characters escaped; bytes are written as they are. */

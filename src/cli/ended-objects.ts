@@ -3,7 +3,7 @@
  * the question that a few of them ask.
  */
 import { listOf } from "../base/name-list.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { NO_CONFIG_KEY } from "./option.ts"
 import type { Problem } from "../model/problem.ts"
 
@@ -19,7 +19,7 @@ export const DRY_RUN_OPTION = {
  * `problems` are the warnings that the command would give.
  */
 export function announceEnd(
-  context: Pick<Context, "commandName" | "settings" | "writeJson" | "notice" | "warnOf">,
+  context: BaseContext,
   dryRun: boolean,
   objects: readonly string[],
   {

@@ -1,6 +1,6 @@
 /** Explains the error for an endpoint that is not found because its workload has exited and so has no endpoint. */
 import { nullIfNotFound, OvlError } from "../base/errors.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 
 /**
  * If `error` is an `endpoint_not_found` about a workload that has exited, adds this cause to the error. The daemon looks
@@ -8,7 +8,7 @@ import type { Context } from "./context.ts"
  */
 export async function withExitedWorkload(
   error: unknown,
-  context: Pick<Context, "client">,
+  context: BaseContext,
   names: readonly string[],
 ): Promise<unknown> {
   if (!(error instanceof OvlError) || error.code !== "endpoint_not_found") return error

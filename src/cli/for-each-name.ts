@@ -1,7 +1,7 @@
 /** Runs a command for several names. A failure does not stop the others; the exit status is that of the first failure. */
 import { asOvlError, type OvlError } from "../base/errors.ts"
 import { withoutTokens } from "../base/secrets.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { errorJson } from "./render/error.ts"
 import { withProgress } from "./render/progress.ts"
 import { withVersionHint } from "./version-hint.ts"
@@ -24,19 +24,7 @@ export interface EndOfAccess {
  * `--json` one document. `act` may resolve with warnings. Resolves to the exit status.
  */
 export async function forEachName(
-  context: Pick<
-    Context,
-    | "client"
-    | "commandName"
-    | "settings"
-    | "io"
-    | "errorStyle"
-    | "sleep"
-    | "reportError"
-    | "writeLine"
-    | "writeJson"
-    | "warnOf"
-  >,
+  context: BaseContext,
   names: readonly string[],
   act: (name: string) => Promise<unknown>,
   atOnce = 1,

@@ -1,5 +1,5 @@
 /** The option `--publish-from` of the commands that publish ports. */
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import type { Option } from "./option.ts"
 
 /** `command` is the command's part of the variable's name, such as `SERVICE_CREATE`. */
@@ -20,9 +20,7 @@ export function publishFromOption(command: string) {
 export async function publishFromOf({
   options,
   origins,
-}: Pick<Context, "origins"> & { options: Record<"publish" | "publish-from", string[]> }): Promise<
-  string[] | undefined
-> {
+}: BaseContext & { options: Record<"publish" | "publish-from", string[]> }): Promise<string[] | undefined> {
   if (options["publish-from"].length === 0) return undefined
   const { ANY_SOURCE, parseSources, sourcesWithoutPorts } = await import("../model/ports/sources.ts")
   const sources = parseSources(options["publish-from"])

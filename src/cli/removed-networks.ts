@@ -3,16 +3,14 @@ import { asOvlError, nullIfNotFound, type OvlError } from "../base/errors.ts"
 import { plural } from "../base/name-list.ts"
 import type { Client } from "../client/client.ts"
 import { canAsk, requireConsent } from "./consent.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { forEachName } from "./for-each-name.ts"
 import { pointToUndo } from "./undo-notice.ts"
 import { withVersionHint } from "./version-hint.ts"
 import { newProblem, type Problem, type WarningCode } from "../model/problem.ts"
 
-type RemovalContext = Omit<Context, "options" | "arguments">
-
 /** Removes the networks, and resolves to the exit status. */
-export async function removeNetworks(context: RemovalContext, names: readonly string[], force: boolean) {
+export async function removeNetworks(context: BaseContext, names: readonly string[], force: boolean) {
   const client = await context.client()
   const agreed = !force && canAsk(context.io) ? await askForStoppedContainers(context, client, names) : []
   const status = await forEachName(context, names, async (name) => {
@@ -27,7 +25,7 @@ export async function removeNetworks(context: RemovalContext, names: readonly st
  * Asks for each network that stopped containers of other nodes need, and resolves to the names of these networks. Unlike
  * `--force`, the answer removes no endpoint that has come meanwhile. Errors: consent_missing.
  */
-async function askForStoppedContainers(context: RemovalContext, client: Client, names: readonly string[]) {
+async function askForStoppedContainers(context: BaseContext, client: Client, names: readonly string[]) {
   const agreed: string[] = []
   for (const name of names) {
     // The removal itself reports why it is refused.
@@ -46,7 +44,7 @@ async function askForStoppedContainers(context: RemovalContext, client: Client, 
  * mistake it for a removal. Reports the names that would be refused, and resolves to the exit status that the removal
  * would have.
  */
-export async function previewRemovals(context: RemovalContext, names: readonly string[], force: boolean) {
+export async function previewRemovals(context: BaseContext, names: readonly string[], force: boolean) {
   const client = await context.client()
   const ends: string[] = []
   const refusals: OvlError[] = []

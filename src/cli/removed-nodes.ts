@@ -3,7 +3,7 @@ import { asOvlError, type OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import { notAServer } from "../cluster/nodes/errors.ts"
 import { requireConsent } from "./consent.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
 import { notFound } from "../model/lookup.ts"
@@ -34,7 +34,7 @@ interface Preview {
 
 /** Removes the nodes, and resolves to the exit status. A dry run reports the names that the removal would refuse. */
 export async function removeNodes(
-  context: Omit<Context, "options" | "arguments">,
+  context: BaseContext,
   kind: Kind,
   names: readonly string[],
   { dryRun, force }: { dryRun: boolean; force: boolean },

@@ -1,13 +1,13 @@
 /** Implements `tenant rm`: lists the objects that are removed with the tenants, and removes the tenants. */
 import { asOvlError, type OvlError } from "../base/errors.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
 import { pointToUndo } from "./undo-notice.ts"
 
 /** Removes the tenants, and resolves to the exit status. A dry run reports the names that the removal would refuse. */
 export async function removeTenants(
-  context: Omit<Context, "options" | "arguments">,
+  context: BaseContext,
   names: readonly string[],
   { force, dryRun }: { force: boolean; dryRun: boolean },
 ): Promise<number> {

@@ -2,7 +2,7 @@
  * Builds the `ls`, `inspect` and `rm` commands of a resource. This file imports only types from the resource table,
  * because importing the table itself would load every schema.
  */
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import type { Query } from "../client/client.ts"
 import type { KindOf, Plural, ViewOf } from "../model/resources.ts"
 import { type Command, defineCommand, type Task } from "./command.ts"
@@ -35,7 +35,7 @@ interface Listing<View> extends Declaration {
   /** Lines for stderr, after the table. */
   notes?(views: readonly View[]): string[]
   /** Prints warnings after the table and the notes. It is not called if the output is JSON. */
-  warn?(context: Pick<Context, "client" | "settings" | "warnOf" | "now">, views: readonly View[]): Promise<void>
+  warn?(context: BaseContext, views: readonly View[]): Promise<void>
 }
 
 export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, listing: Listing<ViewOf<P>>): Command {

@@ -1,7 +1,7 @@
 /** The global option `--tenant`, and `--all-tenants` of the commands that list. */
 import { ALL_TENANTS, checkTenantName } from "../model/name-rule.ts"
 import { takesTenant } from "../model/tenants/tenant-hints.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import type { FlagOption } from "./option.ts"
 import type { ResolvedOptions } from "./parse/resolve-options.ts"
 import { usageError } from "./usage-error.ts"
@@ -39,7 +39,7 @@ export function tenantOfCommand(
  * its own `--tenant`. The warning says what was granted instead, also with `--quiet`.
  */
 export function warnOfUnusedTenant(
-  context: Pick<Context, "sources" | "warnOf"> & { options: { tenant: readonly string[] } },
+  context: BaseContext & { options: { tenant: readonly string[] } },
   granted: string,
   hint: string,
 ): void {

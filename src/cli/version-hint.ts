@@ -2,11 +2,11 @@
 import { OvlError } from "../base/errors.ts"
 import { isUnknownField } from "../base/matched-texts.ts"
 import { VERSION } from "../base/version.ts"
-import type { Context } from "./context.ts"
+import type { BaseContext } from "./context.ts"
 import { daemonAction } from "../linux/host/installed-service.ts"
 
 /** Replaces an error's hint with advice to upgrade, if the daemon lacks a route or a field and runs another version. */
-export async function withVersionHint(thrown: unknown, context: Pick<Context, "client">): Promise<unknown> {
+export async function withVersionHint(thrown: unknown, context: BaseContext): Promise<unknown> {
   if (!(thrown instanceof OvlError)) return thrown
   const { code, message, kind } = thrown
   if (code !== "path_unknown" && !isUnknownField(thrown)) return thrown
@@ -16,7 +16,7 @@ export async function withVersionHint(thrown: unknown, context: Pick<Context, "c
   return OvlError.received({ code, message, kind, hint })
 }
 
-async function daemonVersion(context: Pick<Context, "client">): Promise<string> {
+async function daemonVersion(context: BaseContext): Promise<string> {
   const client = await context.client()
   return (await client.status()).node.version
 }

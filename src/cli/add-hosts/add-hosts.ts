@@ -161,8 +161,8 @@ async function connect(run: Run, destination: Destination, result: HostResult): 
     role: request.role,
     preferTunnel: request.preferTunnel,
     timeoutMs: request.timeoutMs,
-    now: () => context.now(),
-    sleep: (ms) => context.sleep(ms),
+    now: context.now,
+    sleep: context.sleep,
     progress,
     warn({ message, hint }) {
       result.warnings.push({ message, hint })

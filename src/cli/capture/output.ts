@@ -4,7 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import { plural } from "../../base/name-list.ts"
 import type { CaptureOptions } from "../../model/diagnostics/capture.ts"
 import { BlockSplitter, MISSING_POINT_PREFIX, parseBlocks } from "../../packets/pcapng/blocks.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 
 export const CAPTURE_FILE_MAX_GIB = 1
 export const CAPTURE_FILE_MAX_BYTES = CAPTURE_FILE_MAX_GIB * 2 ** 30
@@ -55,7 +55,7 @@ export function unwritable(path: string, code: string): OvlError {
 
 /** Counts frames and drops, and tells which nodes capture and which do not. */
 export class CaptureSummary {
-  readonly #context: Pick<Context, "notice">
+  readonly #context: BaseContext
   readonly #stream = new BlockSplitter()
   readonly #dropped = new Map<number, number>()
   readonly #nodes = new Set<string>()
@@ -68,7 +68,7 @@ export class CaptureSummary {
   readonly #limits: Pick<CaptureOptions, "count" | "forMs">
   readonly #startedAt = performance.now()
 
-  constructor(context: Pick<Context, "notice">, limits: Pick<CaptureOptions, "count" | "forMs">) {
+  constructor(context: BaseContext, limits: Pick<CaptureOptions, "count" | "forMs">) {
     this.#context = context
     this.#limits = limits
   }

@@ -2,7 +2,7 @@
 import { dirname } from "node:path"
 import type { CaptureOptions } from "../../model/diagnostics/capture.ts"
 import { OUTPUT_FULL } from "../../model/diagnostics/capture-handover.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 import { FrameLines } from "./frame-lines.ts"
 import { Handover } from "./handover.ts"
 import { CAPTURE_FILE_MAX_BYTES, CAPTURE_FILE_MAX_GIB, CaptureFile, CaptureSummary, unwritable } from "./output.ts"
@@ -11,9 +11,11 @@ import { CAPTURE_FILE_MAX_BYTES, CAPTURE_FILE_MAX_GIB, CaptureFile, CaptureSumma
 const LAST_FRAMES_MAX_MS = 6_000
 const STDOUT = 1
 
-type Output = Pick<Context, "client" | "settings" | "notice" | "write" | "style" | "now">
-
-export async function printFrames(context: Output, request: CaptureOptions, interrupt: AbortSignal): Promise<void> {
+export async function printFrames(
+  context: BaseContext,
+  request: CaptureOptions,
+  interrupt: AbortSignal,
+): Promise<void> {
   const lines = await FrameLines.open(await context.client(), context.style, context.settings.json)
   const summary = new CaptureSummary(context, request)
   for await (const blocks of response(context, request, { summary, interrupt })) {
@@ -25,7 +27,7 @@ export async function printFrames(context: Output, request: CaptureOptions, inte
 
 /** Saves a capture as pcapng to `path`, or to standard output for `-`. Errors: file_unwritable. */
 export async function saveFrames(
-  context: Output,
+  context: BaseContext,
   path: string,
   request: CaptureOptions,
   interrupt: AbortSignal,
@@ -58,7 +60,7 @@ export async function saveFrames(
 
 /** Yields whole pcapng blocks. After an interrupt, frames captured before it are still delivered. */
 async function* response(
-  context: Output,
+  context: BaseContext,
   request: CaptureOptions,
   { summary, interrupt, handover }: { summary: CaptureSummary; interrupt: AbortSignal; handover?: Handover },
 ): AsyncGenerator<Uint8Array> {

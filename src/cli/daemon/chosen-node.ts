@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readlinkSync, statSync } from "node:fs"
 import { basename, dirname, resolve } from "node:path"
 import { pidFile, recordedDataDir, runningDaemon, socketPath } from "../../agent/host/run-dir.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 import { PRECEDENCE } from "../option.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -25,7 +25,7 @@ export function socketBehind(link: string): string {
  * The run directory of the node that `down` removes. `down` clears the caller's own namespaces, so a node that only the
  * socket names must be in them. Errors: options_conflict, no_daemon, daemon_elsewhere.
  */
-export function runDirToRemove({ settings, origins }: Pick<Context, "settings" | "origins">): string {
+export function runDirToRemove({ settings, origins }: BaseContext): string {
   const socket = socketBehind(settings.socket)
   if (isSameFile(socket, resolve(socketPath(settings.runDir)))) return settings.runDir
   if (PRECEDENCE.indexOf(origins["run-dir"]) < PRECEDENCE.indexOf(origins.socket)) return settings.runDir

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import type { Identity } from "../../agent/host/identity.ts"
-import type { Context, Settings } from "../context.ts"
+import type { Settings, BaseContext } from "../context.ts"
 import { isLoopbackUrl } from "../loopback-url.ts"
 import type { Origin } from "../option.ts"
 import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
@@ -74,7 +74,7 @@ export function ignoredOnHost(
   {
     origins,
     settings,
-  }: Pick<Context, "origins"> & { settings: Pick<Settings, "socket" | "runDir" | "quiet" | "verbose"> },
+  }: Pick<BaseContext, "origins"> & { settings: Pick<Settings, "socket" | "runDir" | "quiet" | "verbose"> },
   { docker }: Pick<DaemonValues, "docker">,
 ): string[] {
   const warnings: string[] = []

@@ -5,7 +5,7 @@ import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
 import { containsToken } from "../../model/nodes/tokens.ts"
 import type { StoreChoice } from "../../agent/host/etcd-store.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 import type { RestoreRequest } from "../../daemon/restore/restore-backup.ts"
 import { backupSchedule, localBackupInterval } from "./backup-options.ts"
 import { requireRoot } from "../preconditions.ts"
@@ -32,18 +32,15 @@ export interface DaemonRequest {
   restore?: RestoreRequest | null
 }
 
-/** The part of the context that is the same for `serve` and `join`. */
-export type DaemonContext = Pick<Context, "io" | "settings" | "origins" | "sources" | "writeLine" | "notice" | "now">
-
 /** Runs the daemon until it ends, and resolves to the exit status. */
-export function runDaemon(context: DaemonContext, request: DaemonRequest): Promise<number> {
+export function runDaemon(context: BaseContext, request: DaemonRequest): Promise<number> {
   return run(context, request).catch(async (thrown) => {
     const { adviseAfterStart } = await import("../local-backups/advice.ts")
     throw await adviseAfterStart(thrown, context, request.options["data-dir"])
   })
 }
 
-async function run(context: DaemonContext, request: DaemonRequest): Promise<number> {
+async function run(context: BaseContext, request: DaemonRequest): Promise<number> {
   const { mode, options } = request
   checkDaemonOptions(context, options)
   requireRoot(context.io, mode, "to create namespaces and interfaces")
@@ -132,7 +129,7 @@ async function run(context: DaemonContext, request: DaemonRequest): Promise<numb
 }
 
 /** Makes way for a restore that may meet this host's own daemon, service or data. Returns null for any other start. */
-async function prepareHostForRestore(context: DaemonContext, { restore, options }: DaemonRequest) {
+async function prepareHostForRestore(context: BaseContext, { restore, options }: DaemonRequest) {
   if (!restore?.isLocal && !restore?.replaces) return null
   // The restore's code loads the store's library, which must first be told where to unpack itself.
   await prepareAsServer(context, options, storeChoice(context.io, options))
@@ -168,7 +165,7 @@ async function recordService(dataDir: string, clusterId: string, log: Log): Prom
 
 /** Returns the flag's value, or undefined if the user has switched it neither on nor off. */
 function givenFlag(
-  { origins }: DaemonContext,
+  { origins }: BaseContext,
   options: DaemonValues,
   name: "nat" | "fallback" | "prefer-tunnel" | "secure-by-default",
 ) {
@@ -176,7 +173,7 @@ function givenFlag(
 }
 
 /** Checks the options of a server and loads the store. A client saves the memory of that code and its addon. */
-async function prepareAsServer({ settings }: DaemonContext, options: DaemonValues, store: StoreChoice): Promise<void> {
+async function prepareAsServer({ settings }: BaseContext, options: DaemonValues, store: StoreChoice): Promise<void> {
   if (options.nat)
     throw new OvlError("nat_unsupported", "--nat: every node must reach a server", {
       hint: "leave --nat out, or join as a client",
@@ -187,13 +184,13 @@ async function prepareAsServer({ settings }: DaemonContext, options: DaemonValue
   await importStore(settings.runDir, options["data-dir"], () => import("../../store/open.ts"))
 }
 
-async function disableService({ io }: DaemonContext): Promise<void> {
+async function disableService({ io }: BaseContext): Promise<void> {
   const { disableOwnUnit } = await import("../install/systemd.ts")
   const { systemdOf } = await import("../install/systemd.ts")
   await disableOwnUnit(systemdOf(io))
 }
 
-async function openLog(context: DaemonContext, options: DaemonValues) {
+async function openLog(context: BaseContext, options: DaemonValues) {
   const { LogOutput } = await import("./log-output.ts")
   const output = new LogOutput(STDERR, (lines) => log.warn("log lines dropped: stderr was not writable", { lines }))
   process.once("exit", () => output.drain())
@@ -206,13 +203,13 @@ async function openLog(context: DaemonContext, options: DaemonValues) {
   return { log, output }
 }
 
-function logLevel({ settings }: DaemonContext): "debug" | "info" | "warn" {
+function logLevel({ settings }: BaseContext): "debug" | "info" | "warn" {
   if (settings.verbose) return "debug"
   return settings.quiet ? "warn" : "info"
 }
 
 /** Reads and checks the token of a first join, before any directory is created. */
-async function readFirstToken(context: DaemonContext, { servers, token: source, founder }: DaemonRequest) {
+async function readFirstToken(context: BaseContext, { servers, token: source, founder }: DaemonRequest) {
   checkJoin({ servers, hasToken: source !== null }, "join")
   const { presharedTokenOf } = await import("./first-token.ts")
   const { parseToken } = await import("../../transport/tls/join-token.ts")

@@ -7,7 +7,7 @@ import { ALL_TENANTS, checkName, foldName, qualifiedName } from "../../model/nam
 import { CHOICE_FILE, choiceText, DEFAULT_CONFIGS, networkCalled } from "../../plugins/cni/default-network.ts"
 import type { ChangedFile, DescribedNetwork } from "../../plugins/containers/network-files.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 import { requireRoot } from "../preconditions.ts"
 import { usageError } from "../usage-error.ts"
 import { fileLines, rootOf } from "./file-lines.ts"
@@ -17,7 +17,7 @@ import { readManifest } from "./manifest.ts"
 
 export type RuntimeName = "cni" | "podman"
 
-type RuntimeContext = Pick<Context, "io" | "settings" | "client" | "notice" | "writeResult"> & {
+type RuntimeContext = BaseContext & {
   options: { "dry-run": boolean; root: string | undefined }
 }
 

@@ -5,7 +5,7 @@ import type { FaultView } from "../../lab/faults/fault.ts"
 import type { Topology } from "../../lab/topology.ts"
 import { type OptionTable, NO_CONFIG_KEY } from "../option.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
-import type { Context } from "../context.ts"
+import type { Context, BaseContext } from "../context.ts"
 import type { Io } from "../io/io.ts"
 
 export const LAB_OPTIONS = {
@@ -23,7 +23,7 @@ export const LAB_OPTIONS = {
  * Errors: FileError (usage), file_not_found, file_unreadable, input_too_large, text_undecodable.
  */
 export async function labOfFile(
-  context: Pick<Context, "io" | "warn" | "warnOf">,
+  context: BaseContext,
   file: string | undefined,
   name: string | undefined,
 ): Promise<Topology> {
@@ -78,10 +78,7 @@ export async function tryNext(topology: Topology, program: string, verified: boo
  * Prints the lab's faults that its file does not show: those that are not in force, have a time limit, or were set by a
  * command.
  */
-export async function noticeFaults(
-  context: Pick<Context, "notice" | "warn">,
-  faults: readonly FaultView[],
-): Promise<void> {
+export async function noticeFaults(context: BaseContext, faults: readonly FaultView[]): Promise<void> {
   const { faultText, faultViewText } = await import("../../lab/faults/fault.ts")
   for (const fault of faults) {
     if (!fault.inForce) context.warn(faultViewText(fault))
@@ -91,10 +88,7 @@ export async function noticeFaults(
 }
 
 /** Ends the output with the address of the lab's page. No port is opened where the address would not be shown. */
-export async function noticePage(
-  context: Pick<Context, "notice" | "makePrivate" | "io" | "settings">,
-  lab: string,
-): Promise<void> {
+export async function noticePage(context: BaseContext, lab: string): Promise<void> {
   if (context.settings.quiet || context.settings.json) return
   const { lessonNotice } = await import("./page.ts")
   context.makePrivate("stderr")

@@ -10,13 +10,11 @@ import type { LabWorkload, Topology } from "../../lab/topology.ts"
 import { labUp } from "../../lab/up.ts"
 import { programOf } from "../../linux/process/descriptors.ts"
 import { ignoresHangup, SIGKILL, watchExit } from "../../linux/process/process.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 import { progressOf } from "../render/progress.ts"
 import { callersCommand } from "./caller.ts"
 import { labOfFile, recordFile } from "./options.ts"
 import type { Problem } from "../../model/problem.ts"
-
-type RunContext = Pick<Context, "io" | "settings" | "errorStyle" | "warn" | "warnOf" | "reportError">
 
 export interface RunRequest {
   file: string | undefined
@@ -26,7 +24,7 @@ export interface RunRequest {
 }
 
 /** Resolves to the command's exit status. If the start fails or is interrupted, this process ends with the lab. */
-export async function runLab(context: RunContext, request: RunRequest): Promise<number> {
+export async function runLab(context: BaseContext, request: RunRequest): Promise<number> {
   refuseOnLabHost()
   const paths = new LabPaths(`run-${crypto.randomUUID().slice(0, 8)}`)
   const topology = await labOfFile(context, request.file, paths.lab)
@@ -64,7 +62,7 @@ function workloadOf({ workloads }: Topology, name: string): LabWorkload {
 }
 
 /** Has a signal abort the start, until the returned function is called. */
-function abortOnSignals({ io }: RunContext, watchdog: Watchdog): () => void {
+function abortOnSignals({ io }: BaseContext, watchdog: Watchdog): () => void {
   const signals: NodeJS.Signals[] = ["SIGINT", "SIGTERM"]
   if (!ignoresHangup()) signals.push("SIGHUP")
   const abort = (signal: NodeJS.Signals) => {
@@ -78,7 +76,7 @@ function abortOnSignals({ io }: RunContext, watchdog: Watchdog): () => void {
   }
 }
 
-async function startLab(context: RunContext, topology: Topology): Promise<void> {
+async function startLab(context: BaseContext, topology: Topology): Promise<void> {
   const progress = progressOf(context)
   const warnings: Problem[] = []
   const collect = (found: readonly Problem[]) => warnings.push(...found)

@@ -16,7 +16,7 @@ import {
 } from "../../daemon/restore/restore-backup.ts"
 import { hasService, UNIT_NAME } from "../../linux/host/installed-service.ts"
 import { systemClock as clock } from "../../linux/runtime/system-clock.ts"
-import type { Context } from "../context.ts"
+import type { BaseContext } from "../context.ts"
 import type { DaemonValues } from "../daemon/options.ts"
 import { readManifest } from "../install/manifest.ts"
 import { runsInUnit, systemdOf } from "../install/systemd.ts"
@@ -35,7 +35,7 @@ export interface PreparedRestore {
  * data_not_empty, daemon_unstoppable, and those of `checkRestore`.
  */
 export async function prepareRestore(
-  context: Pick<Context, "io" | "settings" | "notice">,
+  context: BaseContext,
   restore: RestoreRequest,
   { "data-dir": dataDir, name, advertise }: DaemonValues,
 ): Promise<PreparedRestore> {

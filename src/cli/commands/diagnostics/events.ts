@@ -5,7 +5,7 @@ import type { Client } from "../../../client/client.ts"
 import type { EventView } from "../../../model/event.ts"
 import { EVENT_TYPES } from "../../../base/event-types.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { untilInterrupted } from "../../io/interrupt.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import type { Style } from "../../render/style.ts"
@@ -66,11 +66,7 @@ interface Following {
  * Prints new events until `signal` aborts. Rejects if no daemon answers at first; later it waits for a daemon that
  * restarts.
  */
-async function followEvents(
-  context: Pick<Context, "settings" | "write" | "notice" | "sleep" | "style" | "now">,
-  client: Client,
-  { since, signal, wanted }: Following,
-): Promise<void> {
+async function followEvents(context: BaseContext, client: Client, { since, signal, wanted }: Following): Promise<void> {
   let from = since
   let lost = false
 

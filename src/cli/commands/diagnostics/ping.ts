@@ -13,7 +13,7 @@ import { OvlError } from "../../../base/errors.ts"
 import type { PingReply, PingView } from "../../../model/diagnostics/ping.ts"
 import type { TraceHop } from "../../../model/diagnostics/trace.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { withExitedWorkload } from "../../exited-workload.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
@@ -99,8 +99,7 @@ export const ping = defineCommand({
   },
 })
 
-type Output = "writeLine" | "writeJson" | "writeResult" | "reportError" | "style" | "errorStyle"
-type PingContext = Pick<Context, Output | "client" | "settings" | "io" | "sleep"> & {
+type PingContext = BaseContext & {
   options: { count?: number; interval: number; network?: string; ipv4: boolean; ipv6: boolean }
 }
 

@@ -5,7 +5,7 @@ import { defineCommand } from "../../command.ts"
 import { restartWith } from "../../../linux/host/installed-service.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import type { PageLogin } from "../../../client/client.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import type { Io } from "../../io/io.ts"
 
 export const ui = defineCommand({
@@ -43,10 +43,7 @@ export const ui = defineCommand({
   },
 })
 
-async function login(
-  context: Pick<Context, "client" | "io" | "settings">,
-  lab: string | undefined,
-): Promise<PageLogin> {
+async function login(context: BaseContext, lab: string | undefined): Promise<PageLogin> {
   const { io, settings } = context
   try {
     if (lab === undefined) return await (await context.client()).createPageLogin()

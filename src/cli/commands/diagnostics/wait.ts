@@ -2,7 +2,7 @@ import { durationText } from "../../../base/duration.ts"
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import type { Client } from "../../../client/client.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { optionMissing } from "../../usage-error.ts"
 import { CONDITIONS, type Condition, parseCondition, type Seen } from "../../wait/conditions.ts"
@@ -47,14 +47,14 @@ export const wait = defineCommand({
   },
 })
 
-function print(context: Pick<Context, "writeLine" | "notice">, { now, exitCode = null }: Seen): void {
+function print(context: BaseContext, { now, exitCode = null }: Seen): void {
   if (exitCode === null) context.notice(now)
   else context.writeLine(String(exitCode))
 }
 
 /** Resolves when all conditions hold. Errors: wait_timeout with the present state; of kind `unavailable` without a daemon. */
 async function waitFor(
-  context: Pick<Context, "sleep">,
+  context: BaseContext,
   client: Client,
   conditions: readonly Condition[],
   timeoutMs: number,
@@ -109,7 +109,7 @@ async function checkAll(client: Client, conditions: readonly Condition[]): Promi
 }
 
 async function watchEvents(
-  context: Pick<Context, "sleep">,
+  context: BaseContext,
   client: Client,
   signal: AbortSignal,
   onEvent: () => void,

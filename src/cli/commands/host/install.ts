@@ -2,7 +2,7 @@ import { isAbsolute, join, resolve } from "node:path"
 import { OvlError } from "../../../base/errors.ts"
 import { EMBEDDED, requireSameStore } from "../../../model/store/store-url.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { ignoredOptions } from "../../daemon/ignored-options.ts"
 import { type TokenSource, tokenSource } from "../../daemon/join-token.ts"
 import {
@@ -59,7 +59,7 @@ const OPTIONS = {
   "kv-prefix": KV_PREFIX_OPTION,
 } as const satisfies OptionTable
 
-type InstallContext = Pick<Context, "io" | "settings" | "origins" | "sources" | "warn" | "warnIgnored" | "now"> & {
+type InstallContext = BaseContext & {
   options: OptionValues<typeof OPTIONS>
   arguments: { words: string[] }
 }
@@ -135,10 +135,7 @@ async function upgradeWarnings({ options, origins }: InstallContext, { start, ru
 }
 
 /** Prints the commands that open the host's firewall to other nodes, and the ports that a public host needs. */
-async function noteClosedPorts(
-  context: InstallContext & Pick<Context, "client" | "notice">,
-  { dataDir, runDir }: InstallOptions,
-): Promise<void> {
+async function noteClosedPorts(context: InstallContext, { dataDir, runDir }: InstallOptions): Promise<void> {
   const { loadIdentity } = await import("../../../agent/host/identity.ts")
   const { DoctorContext } = await import("../../../doctor/context.ts")
   const daemon = { isRoot: true, runDir, dataDir, http: null, https: null, bind: context.options.bind, advertise: null }
@@ -152,7 +149,7 @@ async function noteClosedPorts(
 }
 
 /** Repeats what a first server has logged about its address, because the service's log is not on the terminal. */
-async function noteFirstAddress(context: Pick<Context, "notice">, { dataDir }: InstallOptions): Promise<void> {
+async function noteFirstAddress(context: BaseContext, { dataDir }: InstallOptions): Promise<void> {
   const { loadIdentity } = await import("../../../agent/host/identity.ts")
   const { interfaceAddresses } = await import("../../../agent/host/host-facts.ts")
   const { firstAddressAdvice } = await import("../../../agent/underlay/choose-vtep.ts")

@@ -36,8 +36,8 @@ export const leave = defineCommand({
     context.warnOf(killed)
     context.warnOf(left.opened, { evenIfQuiet: true })
     const { awaitCleanUp } = await import("../../daemon/await-cleanup.ts")
-    const sleep = (ms: number) => context.sleep(ms)
-    if (runDir !== null) await withProgress(context, awaitCleanUp(runDir, sleep), "cleaning up")
+
+    if (runDir !== null) await withProgress(context, awaitCleanUp(runDir, context.sleep), "cleaning up")
     context.writeResult({ left: true }, () => "")
     context.notice(isRemote ? "the node has left its cluster, and is cleaning up" : "this node has left its cluster")
   },

@@ -2,7 +2,7 @@ import { existsSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
 import { backupFile, PASSPHRASE_FILE_OPTION, readSecret } from "../../backup-secret.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
 import { runDaemon } from "../../daemon/start.ts"
@@ -100,7 +100,7 @@ export const serve = defineCommand({
  * file_not_found, file_unreadable, passphrase_missing.
  */
 async function openRestored(
-  context: Pick<Context, "io" | "now">,
+  context: BaseContext,
   given: string | undefined,
   passphraseFile: string | undefined,
   dataDir: string,

@@ -2,7 +2,7 @@ import { bytesFromText } from "../../../base/byte-text.ts"
 import { OvlError } from "../../../base/errors.ts"
 import type { KvClient, KvEntry } from "../../../client/kv.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { keyOf, prefixOf } from "../../kv/checks.ts"
 import { base64, entryDocument, entryFacts, valueLine, valueLines } from "../../kv/formats.ts"
 import { escapeControls } from "../../render/text.ts"
@@ -51,10 +51,7 @@ export const kvGet = defineCommand({
   },
 })
 
-type GetContext = Pick<
-  Context,
-  "io" | "settings" | "writeResult" | "writeJson" | "writeJsonItems" | "writeTexts" | "write"
-> & {
+type GetContext = BaseContext & {
   arguments: { key: string }
   options: { raw: boolean; detailed: boolean; base64: boolean }
 }

@@ -1,6 +1,6 @@
 import { jsonText } from "../../../base/terminal-controls.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { keyOf, prefixOf } from "../../kv/checks.ts"
 import { entryDocument, valueLine } from "../../kv/formats.ts"
 import { type Change, watchKeys } from "../../kv/watch.ts"
@@ -40,7 +40,7 @@ export const kvWatch = defineCommand({
       initial,
       onLost: (error) => context.notice(`waiting: ${error.message}`),
       onBack: () => context.notice("connected again"),
-      sleep: (ms) => context.sleep(ms),
+      sleep: context.sleep,
     })
     for await (const change of changes) {
       if (command.length > 0) await runFor(context, change, command)
@@ -65,11 +65,7 @@ function changeLine(change: Change, columns: number | null): string {
   return columns === null ? line : truncate(line, columns)
 }
 
-async function runFor(
-  context: Pick<Context, "io" | "notice">,
-  change: Change,
-  command: readonly string[],
-): Promise<void> {
+async function runFor(context: BaseContext, change: Change, command: readonly string[]): Promise<void> {
   const { index, key, entry } = change
   const status = await context.io.runProgram(command, entry?.value ?? new Uint8Array(), {
     OVL_KV_ACTION: actionOf(change),

@@ -3,7 +3,7 @@ import type { FaultRequest } from "../../../lab/faults/commands.ts"
 import { checkJitter, invalidFault, parseValue, type ValueName } from "../../../lab/faults/values.ts"
 import { checkName } from "../../../model/name-rule.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { durationOption, LINK_ARGUMENTS, networkOption } from "../../lab/fault-options.ts"
 import { LAB_OPTIONS, noticeFaults } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
@@ -105,11 +105,7 @@ export const labHeal = defineCommand({
   },
 })
 
-async function setAndReport(
-  context: Pick<Context, "settings" | "writeJson" | "notice" | "warn">,
-  name: string | undefined,
-  request: FaultRequest,
-): Promise<void> {
+async function setAndReport(context: BaseContext, name: string | undefined, request: FaultRequest): Promise<void> {
   const lab = (await import("../../../lab/list.ts")).resolveLabName(name)
   const { faultText, timeLeftText } = await import("../../../lab/faults/fault.ts")
   const { fault, warnings } = (await import("../../../lab/faults/commands.ts")).setFault(lab, request)

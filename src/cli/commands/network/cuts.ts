@@ -4,7 +4,7 @@ import { plural } from "../../../base/name-list.ts"
 import type { Cut, UpdatePreview } from "../../../model/flows/cuts.ts"
 import { flowPortText } from "../../../model/flows/text.ts"
 import { requireConsent } from "../../consent.ts"
-import type { BaseContext, Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { type Columns, linesText, table } from "../../render/text.ts"
 
 const COLUMNS: Columns<Cut> = {
@@ -28,11 +28,7 @@ export function writeDryRun(context: BaseContext, preview: UpdatePreview): void 
 }
 
 /** Asks unless the closing is known to cut nothing. Errors: consent_missing (conflict), and those of a wrong update. */
-export async function confirmClosing(
-  context: BaseContext & Pick<Context, "commandName">,
-  name: string,
-  asked: Promise<UpdatePreview>,
-): Promise<void> {
+export async function confirmClosing(context: BaseContext, name: string, asked: Promise<UpdatePreview>): Promise<void> {
   const preview = await asked.catch((thrown) => {
     const { kind, code, message } = asOvlError(thrown)
     if (kind === "usage" || kind === "conflict" || code === "network_not_found" || code === "no_daemon") throw thrown

@@ -3,7 +3,7 @@ import { plural } from "../../../base/name-list.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import { defineCommand } from "../../command.ts"
 import { askYesOrNo } from "../../consent.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
 
@@ -77,7 +77,7 @@ function hasLabels({ labels }: NetworkView, wanted: readonly string[]): boolean 
  * Asks on the terminal whether to remove the networks. Errors: confirmation_missing (usage) if standard input is not a
  * terminal.
  */
-function askConfirmation({ io }: Pick<Context, "io">, networks: readonly NetworkView[]): boolean {
+function askConfirmation({ io }: BaseContext, networks: readonly NetworkView[]): boolean {
   const names = networks.map(({ name }) => name).join(", ")
   if (!io.stdinIsTerminal)
     throw usageError(

@@ -265,7 +265,7 @@ export const serviceDrain = defineCommand({
     const request = client.drainMember(name, { member, undo })
     const drained = await withProgress(context, request, "waiting for the nodes")
     if (!wait) return context.writeChanged(drained, member)
-    const idle = awaitIdleMember(client, drained, (ms) => context.sleep(ms))
+    const idle = awaitIdleMember(client, drained, context.sleep)
     context.writeChanged(await withProgress(context, idle, `waiting for the connections of ${member} to end`), member)
   },
 })

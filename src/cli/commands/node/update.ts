@@ -53,8 +53,8 @@ export const nodeUpdate = defineCommand({
       const wait = {
         client: await context.client(),
         timeoutMs: VOTE_WAIT_MS,
-        now: () => context.now(),
-        sleep: (ms: number) => context.sleep(ms),
+        now: context.now,
+        sleep: context.sleep,
       }
       const more = access === "admin" ? ({ access } as const) : {}
       if (role === "client") {

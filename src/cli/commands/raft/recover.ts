@@ -4,13 +4,13 @@ import type { RecoveryPreview } from "../../../model/store/raft.ts"
 import { defineCommand } from "../../command.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { DATA_DIR_OPTION } from "../../daemon/options.ts"
 import { alignedFacts } from "../../render/text.ts"
 import { requireRoot } from "../../preconditions.ts"
 import { usageError } from "../../usage-error.ts"
 
-type RecoverContext = Pick<Context, "client" | "io" | "settings" | "warnIgnored"> & { options: { "data-dir": string } }
+type RecoverContext = BaseContext & { options: { "data-dir": string } }
 
 export const raftRecover = defineCommand({
   path: ["raft", "recover"],

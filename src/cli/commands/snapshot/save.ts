@@ -3,7 +3,7 @@ import type { KvClient } from "../../../client/kv.ts"
 import type { SnapshotInfo } from "../../../store/store.ts"
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { inspect, snapshotDocument } from "../../snapshot-file.ts"
 import { takeStdout } from "../../preconditions.ts"
 import { teeChunks } from "../../../store/snapshot/tee-chunks.ts"
@@ -35,7 +35,7 @@ export const snapshotSave = defineCommand({
   },
 })
 
-async function toStdout(context: Pick<Context, "write">, kv: KvClient): Promise<SnapshotInfo> {
+async function toStdout(context: BaseContext, kv: KvClient): Promise<SnapshotInfo> {
   const { chunks } = await kv.saveSnapshot()
   return inspect(
     teeChunks(chunks, async (chunk) => context.write(chunk)),

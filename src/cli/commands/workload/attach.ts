@@ -7,7 +7,7 @@ import { defineCommand } from "../../command.ts"
 import { labelsOf } from "../../labels.ts"
 import type { OptionTable, OptionValues } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
-import type { Context } from "../../context.ts"
+import type { Context, BaseContext } from "../../context.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
 import { publishFromOf, publishFromOption } from "../../publish-from.ts"
 
@@ -240,7 +240,7 @@ function checkTarget(options: OptionValues<typeof OPTIONS>): void {
 }
 
 export function warnIfNoEgress(
-  context: Pick<Context, "warnIgnored"> & { options: { egress: boolean } },
+  context: BaseContext & { options: { egress: boolean } },
   { egress, network }: { egress: unknown; network: string },
 ): void {
   if (context.options.egress && egress === null)

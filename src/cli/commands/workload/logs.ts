@@ -3,7 +3,7 @@ import type { Client } from "../../../client/client.ts"
 import { workloadsNamed } from "../../../model/workloads/workload-name.ts"
 import type { WorkloadView } from "../../../model/workloads/workload.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { nodeOption } from "../../node-option.ts"
 import { usageError } from "../../usage-error.ts"
 
@@ -66,7 +66,7 @@ export const logs = defineCommand({
  * workload of that name.
  */
 async function locate(
-  context: Pick<Context, "warnOf">,
+  context: BaseContext,
   client: Client,
   name: string,
   node: string | undefined,

@@ -17,7 +17,7 @@ import {
 } from "../../../model/workloads/workload-options.ts"
 import type { RunSpec } from "../../../model/workloads/workload.ts"
 import { defineCommand, NOT_STARTED } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
 import { requireRoot, requireTerminal } from "../../preconditions.ts"
@@ -250,7 +250,7 @@ export const run = defineCommand({
   },
 })
 
-type RunContext = Pick<Context, "io" | "origins" | "settings"> & {
+type RunContext = BaseContext & {
   options: OptionValues<typeof OPTIONS>
   arguments: { command: string[] }
 }
@@ -310,7 +310,7 @@ function checkNetworks(names: readonly string[]): void {
 }
 
 /** Returns the variables of the files and then those of `-e`. The last value of a variable counts. */
-async function environmentOf(context: RunContext & Pick<Context, "warn">): Promise<string[]> {
+async function environmentOf(context: RunContext): Promise<string[]> {
   const { options, io } = context
   if (options["env-file"].length === 0) return options.env
   const { readEnvFile } = await import("../../env-file.ts")
@@ -355,7 +355,7 @@ function specOf({ options, io, settings, arguments: { command } }: RunContext): 
  * Starts a detached workload. Passes the caller's PATH and similar variables to its command, if the workload runs on
  * this host.
  */
-async function runDetached(context: Pick<Context, "client" | "io" | "settings">, spec: RunSpec) {
+async function runDetached(context: BaseContext, spec: RunSpec) {
   const client = await context.client()
   // The command runs as root, so another user's name and home do not apply.
   const { env, isRoot } = context.io

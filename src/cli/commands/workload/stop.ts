@@ -1,6 +1,6 @@
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../../base/limits.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
+import type { BaseContext } from "../../context.ts"
 import { forEachName } from "../../for-each-name.ts"
 import { nodeOption, WORKLOAD_NAMES } from "../../node-option.ts"
 
@@ -14,7 +14,7 @@ export const GRACE_OPTION = {
 } as const
 
 /** Returns undefined unless `--grace` was given, so that each workload's own stop timeout applies. */
-export function givenGraceMs({ options, origins }: Pick<Context, "origins"> & { options: { grace: number } }) {
+export function givenGraceMs({ options, origins }: BaseContext & { options: { grace: number } }) {
   return origins.grace === "default" ? undefined : options.grace
 }
 
