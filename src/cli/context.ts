@@ -1,5 +1,5 @@
 /** The context of a running command: its options and arguments, the daemon's client, and functions for output. */
-import { messageOf } from "../base/errors.ts"
+import { messageOf, type OvlError } from "../base/errors.ts"
 import { jsonText } from "../base/terminal-controls.ts"
 import type { Client, DaemonAddress } from "../client/client.ts"
 import type { LabHosts } from "../lab/list.ts"
@@ -239,6 +239,18 @@ export class BaseContext {
   reportError(thrown: unknown): void {
     const { json, verbose } = this.settings
     this.io.stderr(errorText(thrown, json, verbose, this.errorStyle, (hint) => this.#withTenant(hint)))
+  }
+
+  /** Writes errors to stderr. Returns the exit status of the first error, or 0 if there is no error. */
+  reportErrors(errors: readonly OvlError[]): number {
+    for (const error of errors) this.reportError(error)
+    return errors[0]?.exitStatus ?? 0
+  }
+
+  /** Writes `value` with `--json`, and otherwise the notice. It is for commands that have no result on stdout. */
+  writeOutcome(value: unknown, notice: string): void {
+    if (this.settings.json) this.writeJson(value)
+    else this.notice(notice)
   }
 
   /** Adds `--tenant` to the commands that the text suggests, if this command line had that option. */

@@ -58,8 +58,7 @@ export async function previewRemovals(context: BaseContext, names: readonly stri
     }
   if (ends.length > 0 && context.settings.json) context.writeJson({ dryRun: true, ends })
   else if (ends.length > 0) context.notice("would remove:", ...ends.map((each) => `  ${each}`))
-  for (const refusal of refusals) context.reportError(refusal)
-  return refusals[0]?.exitStatus ?? 0
+  return context.reportErrors(refusals)
 }
 
 /**

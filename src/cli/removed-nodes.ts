@@ -59,8 +59,7 @@ export async function removeNodes(
   const losses = mustAsk ? [] : risks
   if (announceEnd(context, dryRun, objects, { losses, problems: dryRun ? await remaining(names) : [] }))
     return forEachName(context, names, remove, 1, { remaining })
-  for (const refusal of refusals) context.reportError(refusal)
-  return refusals[0]?.exitStatus ?? 0
+  return context.reportErrors(refusals)
 }
 
 async function preview(client: Client, kind: Kind, names: readonly string[]): Promise<Preview> {

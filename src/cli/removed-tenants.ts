@@ -25,6 +25,5 @@ export async function removeTenants(
     const status = await forEachName(context, names, (name) => client.remove("tenants", name, { force }))
     return force ? pointToUndo(context, status, "ovl history --all-tenants") : status
   }
-  for (const refusal of refusals) context.reportError(refusal)
-  return refusals[0]?.exitStatus ?? 0
+  return context.reportErrors(refusals)
 }

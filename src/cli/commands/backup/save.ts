@@ -34,7 +34,7 @@ export const backupSave = defineCommand({
   },
   async run(context) {
     const { file } = context.arguments
-    const { options, io, settings } = context
+    const { options, io } = context
     if (file === "-") takeStdout(context, "backup")
     else requireDistinctFiles(file, options["passphrase-file"])
     const seal = await readSeal(io, { recipients: options.recipient, file: options["passphrase-file"] })
@@ -57,11 +57,10 @@ export const backupSave = defineCommand({
       await client.recordBackup(asLastBackup(info)).catch((error) => {
         context.warn(`the backup is complete, but \`ovl status\` may not count it: ${asOvlError(error).message}`)
       })
-    if (settings.json) context.writeJson({ file, ...backupDocument(info) })
-    else
-      context.notice(
-        `saved ${plural(info.networks, "network")}, ${plural(info.endpoints, "endpoint")}, ${plural(info.nodes, "node")} and ${plural(info.keys, "key")} at revision ${info.revision}`,
-      )
+    context.writeOutcome(
+      { file, ...backupDocument(info) },
+      `saved ${plural(info.networks, "network")}, ${plural(info.endpoints, "endpoint")}, ${plural(info.nodes, "node")} and ${plural(info.keys, "key")} at revision ${info.revision}`,
+    )
   },
 })
 

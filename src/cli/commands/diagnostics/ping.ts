@@ -136,8 +136,7 @@ async function pingOne(context: PingContext, from: string, to: string): Promise<
     context.writeLine(pingSum(view, context.style))
   }
   const lost = packetsLost(view, isUnexplained(view) ? await brokenHopOf(context, view) : undefined)
-  if (lost !== null) context.reportError(lost)
-  return lost?.exitStatus ?? 0
+  return context.reportErrors(lost ? [lost] : [])
 }
 
 /**
@@ -166,8 +165,7 @@ async function pingNetwork(context: PingContext, network: string): Promise<numbe
   const { pairsLost, pingMatrix } = await import("../../render/ping.ts")
   context.writeResult(view, () => pingMatrix(view, context.style))
   const lost = pairsLost(view)
-  if (lost !== null) context.reportError(lost)
-  return lost?.exitStatus ?? 0
+  return context.reportErrors(lost ? [lost] : [])
 }
 
 function connectionClosedError(): OvlError {

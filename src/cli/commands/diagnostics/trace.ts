@@ -79,10 +79,7 @@ export const trace = defineCommand({
         view.warnings.map(({ node, detail, hint }) => ({ message: `on ${node}: ${detail}`, hint: hint ?? "" })),
       )
     const broken = view.hops.find(({ ok }) => !ok)
-    if (!broken) return 0
-    const error = traceBroken(from, to, broken)
-    context.reportError(error)
-    return error.exitStatus
+    return broken ? context.reportErrors([traceBroken(from, to, broken)]) : 0
   },
 })
 

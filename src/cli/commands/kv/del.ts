@@ -56,7 +56,9 @@ export const kvDel = defineCommand({
       })
     }
     if (!(await kv.delete(key, { recurse, cas }))) throw casFailed(`kv del ${key}`, key)
-    if (context.settings.json) context.writeJson({ key, recurse, deleted: true })
-    else context.notice(recurse ? `deleted all keys with the prefix ${key || "/"}` : `deleted ${key}`)
+    context.writeOutcome(
+      { key, recurse, deleted: true },
+      recurse ? `deleted all keys with the prefix ${key || "/"}` : `deleted ${key}`,
+    )
   },
 })

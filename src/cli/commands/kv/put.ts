@@ -65,8 +65,7 @@ export const kvPut = defineCommand({
     const { kv } = await context.client()
     const write = { key, value, flags: BigInt(options.flags ?? 0) }
     if (!(await kv.put(write, condition))) throw refusal(key, condition)
-    if (context.settings.json) context.writeJson({ key, written: true })
-    else context.notice(`wrote ${key} (${plural(value.length, "byte")})`)
+    context.writeOutcome({ key, written: true }, `wrote ${key} (${plural(value.length, "byte")})`)
   },
 })
 

@@ -99,8 +99,7 @@ export const labHeal = defineCommand({
     const lab = (await import("../../../lab/list.ts")).resolveLabName(context.options.name)
     const { ended, faults } = (await import("../../../lab/faults/commands.ts")).heal(lab)
     const fileNote = faults.length === 0 ? "" : `; its file has ${faults.length}`
-    if (context.settings.json) context.writeJson({ lab, ended, faults })
-    else context.notice(`lab ${lab}: ${plural(ended.length, "fault")} ended${fileNote}`)
+    context.writeOutcome({ lab, ended, faults }, `lab ${lab}: ${plural(ended.length, "fault")} ended${fileNote}`)
     await noticeFaults(context, faults)
   },
 })
@@ -109,7 +108,9 @@ async function setAndReport(context: BaseContext, name: string | undefined, requ
   const lab = (await import("../../../lab/list.ts")).resolveLabName(name)
   const { faultText, timeLeftText } = await import("../../../lab/faults/fault.ts")
   const { fault, warnings } = (await import("../../../lab/faults/commands.ts")).setFault(lab, request)
-  if (context.settings.json) context.writeJson({ lab, ...fault })
-  else context.notice(`lab ${lab}: ${faultText(fault)}${timeLeftText({ remainingMs: fault.durationMs })}`)
+  context.writeOutcome(
+    { lab, ...fault },
+    `lab ${lab}: ${faultText(fault)}${timeLeftText({ remainingMs: fault.durationMs })}`,
+  )
   for (const warning of warnings) context.warn(warning)
 }

@@ -40,8 +40,10 @@ export const labLinkDown = defineCommand({
     const noCarrier = carrier || undefined
     const { fault, warnings } = setFault(lab, { kind: "down", groups: [[a], [b]], network, noCarrier, durationMs })
     for (const warning of warnings) context.warn(warning)
-    if (context.settings.json) context.writeJson({ lab, between: [a, b], state: "down", ...fault })
-    else context.notice(`lab ${lab}: ${faultText(fault)}${timeLeftText({ remainingMs: durationMs })}`)
+    context.writeOutcome(
+      { lab, between: [a, b], state: "down", ...fault },
+      `lab ${lab}: ${faultText(fault)}${timeLeftText({ remainingMs: durationMs })}`,
+    )
   },
 })
 

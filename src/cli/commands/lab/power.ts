@@ -29,8 +29,7 @@ export const labPowerOff = defineCommand({
     const paths = await pathsOfLab(context.options.name)
     const { powerOff } = await import("../../../lab/power.ts")
     await powerOff(paths, hosts)
-    if (context.settings.json) context.writeJson({ lab: paths.lab, hosts, power: "off" })
-    else context.notice(`lab ${paths.lab}: ${hosts.join(", ")}: powered off`)
+    context.writeOutcome({ lab: paths.lab, hosts, power: "off" }, `lab ${paths.lab}: ${hosts.join(", ")}: powered off`)
   },
 })
 
@@ -53,8 +52,10 @@ export const labPowerOn = defineCommand({
     const progress = progressOf(context)
     const waits = !context.options["no-wait"]
     const problems = await progress.track(powerOn(paths, hosts, { waits, progress: progress.step }))
-    if (context.settings.json) context.writeJson({ lab: paths.lab, hosts, power: "on", problems })
-    else context.notice(`lab ${paths.lab}: ${hosts.join(", ")}: powered on`)
+    context.writeOutcome(
+      { lab: paths.lab, hosts, power: "on", problems },
+      `lab ${paths.lab}: ${hosts.join(", ")}: powered on`,
+    )
     context.warnOf(problems)
   },
 })

@@ -23,10 +23,9 @@ export const snapshotRestore = defineCommand({
     const info = source instanceof Blob ? await inspect(source.stream(), file) : null
     const { kv } = await context.client()
     await withProgress(context, kv.restoreSnapshot(source), "restoring")
-    if (context.settings.json) context.writeJson({ file, restored: true, ...(info ? snapshotDocument(info) : {}) })
-    else
-      context.notice(
-        info ? `restored ${plural(info.keys, "key")} and ${plural(info.sessions, "session")}` : "restored the snapshot",
-      )
+    context.writeOutcome(
+      { file, restored: true, ...(info ? snapshotDocument(info) : {}) },
+      info ? `restored ${plural(info.keys, "key")} and ${plural(info.sessions, "session")}` : "restored the snapshot",
+    )
   },
 })

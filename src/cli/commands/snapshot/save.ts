@@ -27,11 +27,10 @@ export const snapshotSave = defineCommand({
     const { kv } = await context.client()
     const info =
       file === "-" ? await toStdout(context, kv) : await withProgress(context, toFile(file, kv), "reading the store")
-    if (context.settings.json) context.writeJson({ file, ...snapshotDocument(info) })
-    else
-      context.notice(
-        `saved ${plural(info.keys, "key")} and ${plural(info.sessions, "session")} at index ${info.revision}`,
-      )
+    context.writeOutcome(
+      { file, ...snapshotDocument(info) },
+      `saved ${plural(info.keys, "key")} and ${plural(info.sessions, "session")} at index ${info.revision}`,
+    )
   },
 })
 
