@@ -90,6 +90,11 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
     return { error: { code: this.code, message: this.message, hint: this.hint } }
   }
 
+  /** Returns this error with another message or hint. The code, the kind and the cause stay. */
+  reworded({ message = this.message, hint = this.hint }): OvlError {
+    return new OvlError(this.code, message, { kind: this.kind, hint, cause: this.cause })
+  }
+
   /** Builds an error that another process reported. A newer version may have codes that this version does not know. */
   static received({ code, message, kind = "failed", ...options }: ReceivedError): OvlError {
     return new OvlError(code as ErrorCode, message, { ...options, kind })

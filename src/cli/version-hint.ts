@@ -8,12 +8,11 @@ import { daemonAction } from "../linux/host/installed-service.ts"
 /** Replaces an error's hint with advice to upgrade, if the daemon lacks a route or a field and runs another version. */
 export async function withVersionHint(thrown: unknown, context: BaseContext): Promise<unknown> {
   if (!(thrown instanceof OvlError)) return thrown
-  const { code, message, kind } = thrown
-  if (code !== "path_unknown" && !isUnknownField(thrown)) return thrown
+  if (thrown.code !== "path_unknown" && !isUnknownField(thrown)) return thrown
   const version = await daemonVersion(context).catch(() => VERSION)
   if (version === VERSION) return thrown
   const hint = `the daemon runs ovl ${version}, and this program is ${VERSION}: upgrade and ${daemonAction("restart")}`
-  return OvlError.received({ code, message, kind, hint })
+  return thrown.reworded({ hint })
 }
 
 async function daemonVersion(context: BaseContext): Promise<string> {

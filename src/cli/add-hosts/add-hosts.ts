@@ -180,6 +180,6 @@ function hostError({ signal }: Run, host: string, thrown: unknown, outcome = "")
     return new OvlError("interrupted", `${host}: interrupted`, {
       hint: "the host finishes or reverts its step by itself; repeat the command to continue",
     })
-  const { code, kind, message, hint, cause } = asOvlError(thrown)
-  return OvlError.received({ code, kind, message: `${host}: ${message}${outcome}`, hint, cause })
+  const error = asOvlError(thrown)
+  return error.reworded({ message: `${host}: ${error.message}${outcome}` })
 }

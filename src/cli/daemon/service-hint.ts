@@ -17,7 +17,7 @@ export async function withServiceHint(thrown: unknown, socket: string): Promise<
   const step =
     manifest && (await isOutsideCluster(manifest)) ? firstStep(manifest) : "start it with `systemctl start ovl`"
   const hint = `${step}; \`journalctl -u ovl\` says why it has stopped`
-  return new OvlError("no_daemon", thrown.message, { hint, cause: thrown.cause })
+  return thrown.reworded({ hint })
 }
 
 /** Whether the service has neither a node's data nor a token to join with, as after `ovl leave`. */

@@ -19,10 +19,8 @@ export function labsUnknown(thrown: unknown): "inside" | [] {
 /** Returns the error with a hint that names a command to reach a daemon of the running lab. */
 export function withLabHint(thrown: OvlError, labs: readonly LabHosts[] | "inside"): OvlError {
   if (labs === "inside")
-    return new OvlError(thrown.code, thrown.message, {
-      kind: thrown.kind,
+    return thrown.reworded({
       hint: "this is a lab host: `ovl lab up` with the lab's file, run outside the lab, starts its daemon again",
-      cause: thrown.cause,
     })
   const up = labs.filter((lab) => lab.hosts.some((host) => host.daemon !== null))
   const [first] = up
@@ -30,9 +28,5 @@ export function withLabHint(thrown: OvlError, labs: readonly LabHosts[] | "insid
   if (!first || !host) return thrown
   const name = up.length > 1 ? ` --name ${first.name}` : ""
   const inside = `\`ovl lab exec${name} ${host.name} -- ovl status\` asks a daemon of lab ${first.name}`
-  return new OvlError(thrown.code, thrown.message, {
-    kind: thrown.kind,
-    hint: `${inside}; ${thrown.hint}`,
-    cause: thrown.cause,
-  })
+  return thrown.reworded({ hint: `${inside}; ${thrown.hint}` })
 }

@@ -40,9 +40,5 @@ async function withRestore(error: OvlError, caller: BaseContext, dataDir: string
   const command = await restoreCommand(newest, { ...caller.settings, dataDir, hasData: hasClusterData(dataDir) })
   const time = new Date(newest.time).toISOString()
   const advice = `If no other server is left, \`${command}\` restores the backup of ${time}, without later changes`
-  return new OvlError(error.code, error.message, {
-    kind: error.kind,
-    hint: `${error.hint}. ${advice}`,
-    cause: error.cause,
-  })
+  return error.reworded({ hint: `${error.hint}. ${advice}` })
 }

@@ -93,7 +93,6 @@ async function withSource(source: string | undefined, check: Promise<void>): Pro
     await check
   } catch (thrown) {
     if (!(thrown instanceof OvlError) || source === undefined || source.startsWith("-")) throw thrown
-    const { code, message, kind, hint } = thrown
-    throw OvlError.received({ code, message: `${source}: ${message}`, kind, hint })
+    throw thrown.reworded({ message: `${source}: ${thrown.message}` })
   }
 }

@@ -1,7 +1,7 @@
 /** Formats an error for stderr: two lines of text, or with `--json` one document. */
 import { jsonText } from "../../base/terminal-controls.ts"
 import { AssertionError } from "../../base/assert.ts"
-import { asOvlError, type ErrorBody, OvlError } from "../../base/errors.ts"
+import { asOvlError, type ErrorBody, type OvlError } from "../../base/errors.ts"
 import { fieldsWithoutSecrets, withoutSecrets } from "../../base/secrets.ts"
 import type { Style } from "./style.ts"
 import { escapeControls, escapeLines } from "./text.ts"
@@ -42,5 +42,5 @@ export function errorJson(error: OvlError): ErrorBody {
 function withBugHint(thrown: unknown): OvlError {
   const error = asOvlError(thrown, thrown instanceof AssertionError ? "assertion failed" : "internal error")
   if (error.code !== "internal" || error.hint !== "") return error
-  return new OvlError(error.code, error.message, { cause: error.cause, hint: "this is a bug in ovl; -v shows details" })
+  return error.reworded({ hint: "this is a bug in ovl; -v shows details" })
 }

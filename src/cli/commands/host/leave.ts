@@ -47,7 +47,7 @@ export const leave = defineCommand({
 function withHintForRemovedNode(error: unknown): unknown {
   if (!(error instanceof OvlError) || error.code !== "no_daemon") return error
   const hint = `${daemonAction("start")}, or name its socket with --socket; if the node was removed or its cluster is gone, \`ovl down --all\` stops the workloads here and deletes this node's data`
-  return new OvlError("no_daemon", error.message, { hint, cause: error.cause })
+  return error.reworded({ hint })
 }
 
 interface Consequences {
