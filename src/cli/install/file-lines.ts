@@ -1,4 +1,6 @@
 /** The list of files that `install` and `uninstall` print, and their --root option. */
+import { requireRoot } from "../preconditions.ts"
+import type { BaseContext } from "../context.ts"
 import { resolve } from "node:path"
 import type { FileOutcome } from "./installed-files.ts"
 
@@ -23,8 +25,23 @@ export function fileLines(files: readonly FileOutcome<string>[], dryRun: boolean
     .join("")
 }
 
-/** The value of --root as an absolute path without a trailing slash; empty for this host. */
-export function rootOf(option: string | undefined, cwd: string): string {
-  const root = option === undefined ? "/" : resolve(cwd, option)
-  return root === "/" ? "" : root
+/**
+ * Reads --root and --dry-run, and checks that the caller may change this host's files. `purpose` says what needs root.
+ * Errors: not_root, lab_inside.
+ */
+export async function placesOf(
+  { options, io }: BaseContext & { options: { "dry-run": boolean; root: string | undefined } },
+  command: string,
+  purpose: string,
+) {
+  const directory = resolve(io.cwd(), options.root ?? "/")
+  // The root is an absolute path without a trailing slash, so it is empty for this host.
+  const root = directory === "/" ? "" : directory
+  const dryRun = options["dry-run"]
+  if (root === "" && !dryRun) {
+    requireRoot(io, command, purpose)
+    const { refuseOnLabHost } = await import("../../lab/lock.ts")
+    refuseOnLabHost(command, "it shares the machine's file system")
+  }
+  return { root, dryRun }
 }

@@ -8,9 +8,8 @@ import { CHOICE_FILE, choiceText, DEFAULT_CONFIGS, networkCalled } from "../../p
 import type { ChangedFile, DescribedNetwork } from "../../plugins/containers/network-files.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
 import type { BaseContext } from "../context.ts"
-import { requireRoot } from "../preconditions.ts"
 import { usageError } from "../usage-error.ts"
-import { fileLines, rootOf } from "./file-lines.ts"
+import { fileLines, placesOf } from "./file-lines.ts"
 import { isPackageInstalled, isProgramPath, PACKAGED_PROGRAM } from "./installed-files.ts"
 import { installIntegration, integrationFor, uninstallIntegration } from "./integrations.ts"
 import { readManifest } from "./manifest.ts"
@@ -35,7 +34,7 @@ export async function installRuntime(
   runtime: RuntimeName,
   defaultNetworks: readonly string[],
 ): Promise<void> {
-  const { root, dryRun } = await placesOf(context, "install")
+  const { root, dryRun } = await placesOf(context, "install", "to write to /etc and /opt")
   const version = runtime === "podman" && root === "" ? podmanVersion() : null
   const isByCni = version !== null && needsCni(version)
   const files = integrationFor(isByCni ? "cni" : runtime)
@@ -75,20 +74,9 @@ function chosen(names: readonly string[], networks: readonly DescribedNetwork[] 
 }
 
 export async function uninstallRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<void> {
-  const { root, dryRun } = await placesOf(context, "uninstall")
+  const { root, dryRun } = await placesOf(context, "uninstall", "to write to /etc and /opt")
   const changes = uninstallIntegration(integrationFor(runtime), { root, dryRun })
   report(context, changes, dryRun)
-}
-
-async function placesOf({ options, io }: RuntimeContext, command: string): Promise<{ root: string; dryRun: boolean }> {
-  const root = rootOf(options.root, io.cwd())
-  const dryRun = options["dry-run"]
-  if (root === "" && !dryRun) {
-    requireRoot(io, command, "to write to /etc and /opt")
-    const { refuseOnLabHost } = await import("../../lab/lock.ts")
-    refuseOnLabHost(command, "it shares the machine's file system")
-  }
-  return { root, dryRun }
 }
 
 function report(context: RuntimeContext, files: ChangedFile[], dryRun: boolean): void {

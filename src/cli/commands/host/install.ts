@@ -17,8 +17,7 @@ import {
 } from "../../daemon/options.ts"
 import { PASSWORD_VARIABLE } from "../../daemon/store-options.ts"
 import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "../../option.ts"
-import { requireRoot } from "../../preconditions.ts"
-import { fileLines, rootOf } from "../../install/file-lines.ts"
+import { fileLines, placesOf } from "../../install/file-lines.ts"
 import type { Installed, InstallOptions, ServiceState } from "../../install/install.ts"
 import type { Start } from "../../install/unit-arguments.ts"
 import { usageError } from "../../usage-error.ts"
@@ -162,13 +161,7 @@ async function noteFirstAddress(context: BaseContext, { dataDir }: InstallOption
 async function installRequest(context: InstallContext): Promise<InstallOptions> {
   const { options, settings, io, origins, arguments: args } = context
   checkOptions(context)
-  const root = rootOf(options.root, io.cwd())
-  const dryRun = options["dry-run"]
-  if (root === "" && !dryRun) {
-    requireRoot(io, "install", "to write to /etc and /usr")
-    const { refuseOnLabHost } = await import("../../../lab/lock.ts")
-    refuseOnLabHost("install", "it shares the machine's file system")
-  }
+  const { root, dryRun } = await placesOf(context, "install", "to write to /etc and /usr")
   const { unitArguments } = await import("../../install/unit-arguments.ts")
   const { readManifest } = await import("../../install/manifest.ts")
   const { ownProgram, resumes } = await import("../../install/install.ts")

@@ -4,8 +4,7 @@ import { consentOption, requireConsent } from "../../consent.ts"
 import { DATA_DIR_OPTION } from "../../daemon/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
-import { requireRoot } from "../../preconditions.ts"
-import { fileLines, rootOf } from "../../install/file-lines.ts"
+import { fileLines, placesOf } from "../../install/file-lines.ts"
 
 export const uninstall = defineCommand({
   path: ["uninstall"],
@@ -47,13 +46,7 @@ export const uninstall = defineCommand({
       return uninstallRuntime(context, runtime)
     }
     context.warnIgnored(["socket"], "uninstall stops the installed service")
-    const root = rootOf(options.root, io.cwd())
-    const dryRun = options["dry-run"]
-    if (root === "" && !dryRun) {
-      requireRoot(io, "uninstall", "to remove system files and interfaces")
-      const { refuseOnLabHost } = await import("../../../lab/lock.ts")
-      refuseOnLabHost("uninstall", "it shares the machine's file system")
-    }
+    const { root, dryRun } = await placesOf(context, "uninstall", "to remove system files and interfaces")
     const { uninstall: removeInstallation } = await import("../../install/uninstall.ts")
     const { systemdOf } = await import("../../install/systemd.ts")
     const progress = progressOf(context)
