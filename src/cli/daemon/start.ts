@@ -185,8 +185,7 @@ async function prepareAsServer({ settings }: BaseContext, options: DaemonValues,
 }
 
 async function disableService({ io }: BaseContext): Promise<void> {
-  const { disableOwnUnit } = await import("../install/systemd.ts")
-  const { systemdOf } = await import("../install/systemd.ts")
+  const { disableOwnUnit, systemdOf } = await import("../install/systemd.ts")
   await disableOwnUnit(systemdOf(io))
 }
 

@@ -37,13 +37,10 @@ export const graph = defineCommand({
     const client = await context.client()
     const one = network === undefined ? null : await client.get("networks", network)
     const [all, nodes] = await Promise.all([client.list("networks"), client.list("nodes")])
-    const { graphOf } = await import("../../render/graph.ts")
+    const { asciiGraph, dotGraph, graphOf, mermaidGraph } = await import("../../render/graph.ts")
     const named = (view: NetworkView) => (context.options["all-tenants"] ? withQualifiedNames(view) : view)
     const drawn = graphOf(withNetwork(all, one).map(named), nodes, one ? named(one).name : undefined)
     const columns = context.io.stdoutIsTerminal ? context.io.stdoutColumns : Infinity
-    const { asciiGraph } = await import("../../render/graph.ts")
-    const { dotGraph } = await import("../../render/graph.ts")
-    const { mermaidGraph } = await import("../../render/graph.ts")
     context.writeResult(drawn, () => {
       if (format === "dot") return dotGraph(drawn)
       return format === "mermaid" ? mermaidGraph(drawn) : asciiGraph(drawn, columns)
