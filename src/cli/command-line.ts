@@ -68,7 +68,8 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   if (command.path[0] === "lab" && !runtime.io.isRoot) await runtime.enterUserLabs?.(false)
   if (DAEMON_COMMANDS.includes(nameOf(command))) await runtime.limitMemory?.()
   const line = await readLine(command, found.rest, runtime.io)
-  const options = mergeOptions(found.before, line.options)
+  // If an option stands before and after the command name, the later one wins.
+  const options = new Map([...found.before, ...line.options])
   if (isOn(options, "help")) return showHelp(options.get("help")!.given)
   if (isOn(options, "version"))
     return runCommand(await loadCommand("version"), { options, positionals: [], command: null }, runtime)
@@ -159,14 +160,6 @@ async function checkFormats(command: Command, options: ResolvedOptions, args: Bo
   const { checkValues } = await import("./parse/check-values.ts")
   await checkValues(command.arguments, args)
   await checkValues(command.options, options.values, options.given)
-}
-
-/** Merges the options before and after the command name. If an option appears in both, the later one wins. */
-function mergeOptions(
-  before: ReadonlyMap<string, GivenOption>,
-  after: Map<string, GivenOption>,
-): Map<string, GivenOption> {
-  return new Map([...before, ...after])
 }
 
 function isOn(options: ReadonlyMap<string, GivenOption>, name: string): boolean {

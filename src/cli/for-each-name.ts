@@ -39,7 +39,7 @@ export async function forEachName(
   const startUpTo = (end: number) => {
     while (answers.length < Math.min(end, names.length)) {
       const name = names[answers.length]!
-      const answer = (async () => act(name))()
+      const answer = Promise.try(act, name)
       answer.catch(() => {})
       answers.push(answer)
     }

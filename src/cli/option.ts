@@ -172,3 +172,10 @@ export function splitPair(pair: string): [string, string] {
   const at = pair.indexOf("=")
   return [pair.slice(0, at), pair.slice(at + 1)]
 }
+
+/** Returns the values of a list option, or undefined if it has none, as for an optional field of a request. */
+export function givenList(values: string[]): string[] | undefined {
+  return values.length > 0 ? values : undefined
+}
+
+export const NETWORK_ARGUMENT = { name: "NET", description: "The network's name or id", format: "network" } as const

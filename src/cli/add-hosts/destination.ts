@@ -1,4 +1,5 @@
 /** The `[USER@]HOST` arguments of `ovl node add`, and the command line of `ssh` for each. */
+import { PORT_MAX } from "../../base/limits.ts"
 import { isIPv6 } from "node:net"
 import { usageError } from "../usage-error.ts"
 
@@ -16,7 +17,6 @@ export interface Destination {
  */
 const NAME = /^(?!-)[\p{L}\p{N}_.+%@:/-]+$/u
 const HOST_AND_PORT = /^(?:\[(?<bracketed>.+)\]|(?<plain>[^:]+))(?::(?<port>\d+))?$/
-const PORT_MAX = 65_535
 
 /** Parses `[ssh://][USER@]HOST[:PORT]`. Errors: argument_invalid (usage). */
 export function parseDestination(text: string): Destination {

@@ -45,13 +45,20 @@ export const COMPLETION_NAMES_MAX = 500
 /** Time to wait for the names: enough for a busy host, and for a client node that asks a distant server. */
 const COMPLETION_WAIT_MS = 2_000
 
+interface LabNames {
+  name: string
+  hosts: readonly string[]
+  workloads?: string[]
+  others?: readonly string[]
+}
+
 export interface LiveSources {
   client(): Promise<Client>
   /** The value of `--node` on the line. */
   node?: string | undefined
   sleep(ms: number): Promise<void>
   /** Lists the running labs. `others` has the names of the workloads and networks in a lab's file. */
-  labs(): Promise<{ name: string; hosts: readonly string[]; workloads?: string[]; others?: readonly string[] }[]>
+  labs(): Promise<LabNames[]>
 }
 
 /** Lists names with descriptions; `typed` is the beginning of the word. */
@@ -98,24 +105,9 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
       description: "",
     })),
   lab: async ({ labs }) => (await labs()).map(({ name }) => ({ word: name, description: "running lab" })),
-  host: async ({ labs }) => {
-    const hosts = (await labs()).flatMap(({ name, hosts }) =>
-      hosts.map((host) => [host, `host of lab ${name}`] as const),
-    )
-    return [...new Map(hosts)].map(([word, description]) => ({ word, description }))
-  },
-  "lab workload": async ({ labs }) => {
-    const all = (await labs()).flatMap(({ name, workloads = [] }) =>
-      workloads.map((workload) => [workload, `workload of lab ${name}`] as const),
-    )
-    return [...new Map(all)].map(([word, description]) => ({ word, description }))
-  },
-  "link end": async ({ labs }) => {
-    const ends = (await labs()).flatMap(({ name, hosts, others = [] }) =>
-      [...hosts, ...others].map((end) => [end, `of lab ${name}`] as const),
-    )
-    return [...new Map(ends)].map(([word, description]) => ({ word, description }))
-  },
+  host: ({ labs }) => namesInLabs(labs, "host of lab", ({ hosts }) => hosts),
+  "lab workload": ({ labs }) => namesInLabs(labs, "workload of lab", ({ workloads = [] }) => workloads),
+  "link end": ({ labs }) => namesInLabs(labs, "of lab", ({ hosts, others = [] }) => [...hosts, ...others]),
   code: async () => {
     const { CODE_SUBJECTS } = await import("../../base/codes/codes.ts")
     return CODE_SUBJECTS.flatMap(({ codes }) =>
@@ -145,4 +137,10 @@ export async function liveNames(format: ValueFormat, typed: string, sources: Liv
   const late = sources.sleep(COMPLETION_WAIT_MS).then((): Candidate[] => [])
   const names = lister(sources, typed).catch((): Candidate[] => [])
   return beginningWith(typed, await Promise.race([names, late])).slice(0, COMPLETION_NAMES_MAX)
+}
+
+/** Lists the names that `pick` takes from each lab. A name that several labs have is listed once. */
+async function namesInLabs(labs: LiveSources["labs"], what: string, pick: (lab: LabNames) => readonly string[]) {
+  const all = (await labs()).flatMap((lab) => pick(lab).map((word) => [word, `${what} ${lab.name}`] as const))
+  return [...new Map(all)].map(([word, description]) => ({ word, description }))
 }

@@ -1,16 +1,15 @@
 /**
  * The ways to choose a lab on the command line: by its name or its file, each after `--name` or as the first argument.
  */
+import { readLabInput } from "../lab/options.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { LAB_FILE_MAX_BYTES } from "../../lab/limits.ts"
 import { LabPaths, listLabNames } from "../../lab/paths.ts"
 import { RUN_LAB_VARIABLE } from "../../base/lab-run-variables.ts"
 import { plainHosts } from "../../lab/sites/site.ts"
 import { type Command, invocationOf, nameOf } from "../command.ts"
 import type { Io } from "../io/io.ts"
-import { readInput, sourceName } from "../io/read-input.ts"
-import { withSampleHint } from "../lab/samples.ts"
+import { sourceName } from "../io/read-input.ts"
 import { variableOf } from "../option.ts"
 import type { SplitLine } from "../parse/split-line.ts"
 import { usageError } from "../usage-error.ts"
@@ -121,12 +120,7 @@ function isReadable(file: string, io: Io): boolean {
  * override the name in the file.
  */
 async function nameInFile(file: string, io: Io): Promise<string> {
-  let bytes: Uint8Array
-  try {
-    bytes = readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")
-  } catch (error) {
-    throw withSampleHint(error, file, io)
-  }
+  const bytes = await readLabInput(io, file)
   const { labNameOf } = await import("../../lab/file/lab-name.ts")
   const name = labNameOf(decodeTextFile(sourceName(file), bytes))
   if (name !== null) return io.env[RUN_LAB_VARIABLE] || io.env[variableOf("name")] || name

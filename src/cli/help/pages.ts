@@ -244,10 +244,8 @@ function choicesText(option: Option): string {
 }
 
 function defaultText(option: Option): string {
-  if (option.kind === "text" && option.default !== undefined) return `default ${option.default}`
-  if (option.kind === "integer" && option.default !== undefined) return `default ${option.default}`
-  if (option.kind === "duration" && option.default !== undefined) return `default ${durationText(option.default)}`
-  return ""
+  if (!("default" in option) || option.default === undefined) return ""
+  return `default ${option.kind === "duration" ? durationText(option.default) : option.default}`
 }
 
 function manyText(option: Option): string {

@@ -2,6 +2,7 @@
  * Decides whether the path of a program that an earlier installation copied is still in use. Such a path is kept as a
  * link.
  */
+import { listPids } from "../../linux/process/descriptors.ts"
 import { readdirSync, readlinkSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
@@ -26,8 +27,7 @@ export function isStillUsed(program: string, { root, keepsUnit, restartedDaemon 
 
 /** Returns the pids that run `program`, including a version of it that has since been replaced (proc_pid_exe(5)). */
 function processesOf(program: string): number[] {
-  const pids = readdirSync("/proc").map(Number).filter(Number.isInteger)
-  return pids.filter((pid) =>
+  return listPids().filter((pid) =>
     [program, `${program} (deleted)`].includes(tryOr("", () => readlinkSync(`/proc/${pid}/exe`))),
   )
 }

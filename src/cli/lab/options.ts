@@ -28,9 +28,9 @@ export async function labOfFile(
   name: string | undefined,
 ): Promise<Topology> {
   const { io } = context
-  if (file === undefined) return (await import("../../lab/file/read.ts")).builtInLab(name)
+  const { builtInLab, readLabFile } = await import("../../lab/file/read.ts")
+  if (file === undefined) return builtInLab(name)
   const bytes = await readLabInput(io, file)
-  const { readLabFile } = await import("../../lab/file/read.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
   // A user who has labs is root in their namespaces, so for any other caller the lab is new.
   const known = (lab: string) => (io.isRoot ? new LabPaths(lab).loadTopology() : null)
@@ -44,7 +44,7 @@ export async function labOfFile(
   return foreign.length === 0 ? topology : readLabFile(sourceName(file), text, { name, known, machine, foreign })
 }
 
-async function readLabInput(io: Context["io"], file: string): Promise<Uint8Array> {
+export async function readLabInput(io: Context["io"], file: string): Promise<Uint8Array> {
   const { LAB_FILE_MAX_BYTES } = await import("../../lab/limits.ts")
   try {
     return readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")

@@ -1,5 +1,6 @@
 /** Loads the configuration file. Its content is parsed in `parse-config.ts`, which is imported only if there is a file. */
-import { closeSync, existsSync, openSync, readSync } from "node:fs"
+import { systemIo } from "../io/io.ts"
+import { existsSync } from "node:fs"
 import type { Warn } from "../../base/byte-text.ts"
 import { OvlError } from "../../base/errors.ts"
 import { DEFAULT_CONFIG, GLOBAL_OPTIONS } from "../global-options.ts"
@@ -52,7 +53,8 @@ function readFile(path: string, isRequired: boolean): Uint8Array | null {
   if (!isRequired && !existsSync(path)) return null
   let bytes: Uint8Array
   try {
-    bytes = readBytes(path, CONFIG_FILE_MAX_BYTES + 1)
+    // The limit is needed because the path could name an endless device.
+    bytes = systemIo.readFile(path, CONFIG_FILE_MAX_BYTES + 1)
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code ?? "unknown"
     if ((code === "ENOENT" || code === "ENOTDIR") && !isRequired) return null
@@ -69,20 +71,6 @@ function readFile(path: string, isRequired: boolean): Uint8Array | null {
   throw new OvlError("config_invalid", `cannot use ${path}: it is longer than ${CONFIG_FILE_MAX_BYTES} bytes`, {
     hint: "name another file with --config",
   })
-}
-
-/** Reads at most `maxBytes` of a file, since the path could name an endless device. */
-function readBytes(path: string, maxBytes: number): Uint8Array {
-  const file = openSync(path, "r")
-  try {
-    const bytes = Buffer.allocUnsafe(maxBytes)
-    let length = 0
-    for (let count = -1; count !== 0 && length < maxBytes; length += count)
-      count = readSync(file, bytes, length, maxBytes - length, null)
-    return bytes.subarray(0, length)
-  } finally {
-    closeSync(file)
-  }
 }
 
 // The keys of the configuration file, derived from the options of all commands.

@@ -65,8 +65,7 @@ function workloadsOf(endpoints: readonly EndpointView[]): GraphWorkload[] {
   for (const { name, network, ip, ip6, state } of endpoints) {
     const first = name.endsWith(`.${network}`) ? name.slice(0, -network.length - 1) : name
     const workload = names.has(first) ? first : name
-    const known = workloads.get(workload) ?? { name: workload, interfaces: [] }
-    workloads.set(workload, known)
+    const known = workloads.getOrInsert(workload, { name: workload, interfaces: [] })
     const addresses = [...new Set([ip, ip6])].filter((each) => each !== null)
     known.interfaces.push({ network, address: addresses.map(bareIp).join(" "), state })
   }

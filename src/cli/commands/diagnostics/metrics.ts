@@ -29,11 +29,7 @@ const LABEL = /([a-zA-Z_]\w*)="((?:[^"\\]|\\.)*)"/g
 /** Parses the subset of Prometheus' text format (exposition format 0.0.4) that the daemon writes. */
 export function parseMetrics(text: string): Metric[] {
   const metrics = new Map<string, Metric>()
-  const named = (name: string): Metric => {
-    const metric = metrics.get(name) ?? { name, type: "untyped", help: "", values: [] }
-    metrics.set(name, metric)
-    return metric
-  }
+  const named = (name: string) => metrics.getOrInsert(name, { name, type: "untyped", help: "", values: [] })
   for (const line of text.split("\n")) {
     const [, what, metricName, rest] = /^# (HELP|TYPE) (\S+) (.*)$/.exec(line) ?? []
     if (what === "HELP") named(metricName!).help = rest!

@@ -1,3 +1,4 @@
+import { givenList } from "../../option.ts"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../../base/limits.ts"
 import { subnetRequest, validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkSpec } from "../../../model/networks/network.ts"
@@ -101,7 +102,7 @@ export const networkCreate = defineCommand({
     const spec: NetworkSpec = {
       name: context.arguments.name,
       ...subnetRequest(options.subnet, options.gateway),
-      routers: options.router.length === 0 ? undefined : options.router,
+      routers: givenList(options.router),
       ipRange: options["ip-range"],
       vni: options.vni,
       mtu: options.mtu,

@@ -1,4 +1,5 @@
 /** Shows what closing a network cuts: in a dry run, in the question on a terminal, or after the closing. */
+import type { FlowView } from "../../../model/flows/flow.ts"
 import { asOvlError } from "../../../base/errors.ts"
 import { plural } from "../../../base/name-list.ts"
 import type { Cut, UpdatePreview } from "../../../model/flows/cuts.ts"
@@ -7,10 +8,15 @@ import { requireConsent } from "../../consent.ts"
 import type { BaseContext } from "../../context.ts"
 import { type Columns, linesText, table } from "../../render/text.ts"
 
-const COLUMNS: Columns<Cut> = {
+/** The columns that say which connections a row stands for. */
+export const FLOW_COLUMNS: Columns<Cut | FlowView> = {
   FROM: ({ from }) => from,
   TO: ({ to, toKind }) => (toKind === "service" ? `${to} (service)` : to),
   PORT: flowPortText,
+}
+
+const COLUMNS: Columns<Cut> = {
+  ...FLOW_COLUMNS,
   RECORDED: ({ recorded }) => recorded,
   OPEN: ({ open, mayGoOn }) => (mayGoOn ? `${open} (may go on)` : open),
 }

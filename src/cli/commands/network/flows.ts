@@ -1,4 +1,5 @@
 /** The commands `flows` and `rule suggest`. */
+import { FLOW_COLUMNS } from "./cuts.ts"
 import { plural } from "../../../base/name-list.ts"
 import { jsonText } from "../../../base/terminal-controls.ts"
 import { asOvlError } from "../../../base/errors.ts"
@@ -8,14 +9,13 @@ import { ruleAddCommand } from "../../../model/rules/settings.ts"
 import { DEGRADED, defineCommand } from "../../command.ts"
 import type { BaseContext } from "../../context.ts"
 import { untilInterrupted } from "../../io/interrupt.ts"
-import { NO_CONFIG_KEY } from "../../option.ts"
+import { NO_CONFIG_KEY, NETWORK_ARGUMENT } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { type Columns, relativeTime, table } from "../../render/text.ts"
 import { SINCE, parseSince } from "../../since.ts"
 import { usageError } from "../../usage-error.ts"
 
 const FOLLOW_PAUSE_MS = 1_000
-const NETWORK = { name: "NET", description: "The network's name or id", format: "network" } as const
 const INCOMPLETE = `Exits ${DEGRADED} if flows may be missing, and says why.`
 
 export const flows = defineCommand({
@@ -28,7 +28,7 @@ export const flows = defineCommand({
     { what: "Refusals as they happen", line: "ovl flows red --refused -f" },
     { what: "Where the workloads connect outside", line: "ovl flows red --egress" },
   ],
-  arguments: { network: NETWORK },
+  arguments: { network: NETWORK_ARGUMENT },
   options: {
     egress: { kind: "flag", config: NO_CONFIG_KEY, description: "Show the flows that leave the network" },
     follow: { kind: "flag", short: "f", config: NO_CONFIG_KEY, description: "Show new connections until Ctrl-C" },
@@ -49,9 +49,7 @@ export const flows = defineCommand({
 
 function columnsOf(context: BaseContext, isFollowing = false): Columns<FlowView> {
   return {
-    FROM: ({ from }) => from,
-    TO: ({ to, toKind }) => (toKind === "service" ? `${to} (service)` : to),
-    PORT: flowPortText,
+    ...FLOW_COLUMNS,
     VERDICT: ({ verdict }) => verdict,
     CONNECTIONS: ({ connections }) => connections,
     LAST: ({ last }) => (isFollowing ? last : relativeTime(last, context.now())),
@@ -139,7 +137,7 @@ export const ruleSuggest = defineCommand({
     { what: "Before closing egress", line: "ovl rule suggest red --egress" },
     { what: "As a file for ovl apply, with the refused flows", line: "ovl rule suggest red --refused --yaml" },
   ],
-  arguments: { network: NETWORK },
+  arguments: { network: NETWORK_ARGUMENT },
   options: {
     egress: { kind: "flag", config: NO_CONFIG_KEY, description: "Allow the flows that leave the network" },
     refused: { kind: "flag", config: NO_CONFIG_KEY, description: "Also allow the flows that were refused" },

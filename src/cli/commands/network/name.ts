@@ -1,4 +1,5 @@
 /** The commands `name add`, `ls`, `resolve` and `rm`. */
+import { NETWORK_ARGUMENT } from "../../option.ts"
 import { canonicalDomain } from "../../../model/dns/domain.ts"
 import type { NameView } from "../../../model/dns/name.ts"
 import { nameSettings } from "../../../model/dns/settings.ts"
@@ -13,7 +14,6 @@ import { OvlError } from "../../../base/errors.ts"
 import type { NameTarget } from "../../../model/dns/explanation.ts"
 
 const NAMES = { plural: "names", kind: "name", task: "Networks" } as const
-const NETWORK = { name: "NET", description: "The network's name or id", format: "network" } as const
 
 export const nameAdd = defineCommand({
   path: ["name", "add"],
@@ -27,7 +27,7 @@ export const nameAdd = defineCommand({
     { what: "A zone of the server at home", line: "ovl name add red lan --forward 192.168.1.2" },
   ],
   arguments: {
-    network: NETWORK,
+    network: NETWORK_ARGUMENT,
     name: { name: "NAME", description: "A domain name; that of a record may begin with *." },
   },
   options: {
@@ -68,7 +68,7 @@ export const nameLs = listCommand(NAMES, {
     { what: "All records and zones", line: "ovl name ls" },
     { what: "Those of one network", line: "ovl name ls red" },
   ],
-  arguments: { network: { ...NETWORK, description: "Only names of this network", optional: true } },
+  arguments: { network: { ...NETWORK_ARGUMENT, description: "Only names of this network", optional: true } },
   columns: () => COLUMNS,
   word: ({ name }) => name,
 })
@@ -138,7 +138,7 @@ export const nameRm = defineCommand({
     { what: "A wildcard and a zone", line: "ovl name rm red '*.apps.lan' lan" },
   ],
   arguments: {
-    network: NETWORK,
+    network: NETWORK_ARGUMENT,
     names: { name: "NAME", description: "A name as `ovl name ls` shows it", takes: "many" },
   },
   async run(context) {

@@ -44,7 +44,7 @@ export const networkPrune = defineCommand({
     let failed: { exitStatus: number } | null = null
     for (const { id, name } of unused) {
       try {
-        await client.remove("networks", id, reservations ? { prune: true } : {})
+        await client.remove("networks", id, { prune: true })
         removed.push({ id, name })
         if (!context.settings.json) context.writeLine(name)
       } catch (thrown) {

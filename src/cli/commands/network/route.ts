@@ -1,4 +1,5 @@
 /** The commands `route add`, `ls` and `rm`. */
+import { NETWORK_ARGUMENT } from "../../option.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import { routeSettings, viaText } from "../../../model/routing/settings.ts"
 import { defineCommand } from "../../command.ts"
@@ -27,7 +28,7 @@ export const routeAdd = defineCommand({
       line: "ovl route add red --to default --via vpn --from downloader",
     },
   ],
-  arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },
+  arguments: { network: NETWORK_ARGUMENT },
   options: {
     to: { ...TEXT, value: "CIDR|default", description: "The destination; default is everything, in IPv4 and IPv6" },
     via: {
@@ -83,7 +84,7 @@ export const routeLs = listCommand(ROUTES, {
     { what: "Those of one network", line: "ovl route ls red" },
   ],
   arguments: {
-    network: { name: "NET", description: "Only routes of this network", optional: true, format: "network" },
+    network: { ...NETWORK_ARGUMENT, description: "Only routes of this network", optional: true },
   },
   columns: () => COLUMNS,
   word: ({ id }) => id,

@@ -1,4 +1,5 @@
 /** The commands `rule add`, `ls` and `rm`. */
+import { NETWORK_ARGUMENT } from "../../option.ts"
 import type { RuleView } from "../../../model/rules/rule.ts"
 import { ruleSettings } from "../../../model/rules/settings.ts"
 import { defineCommand } from "../../command.ts"
@@ -28,7 +29,7 @@ export const ruleAdd = defineCommand({
     { what: "One site outside", line: "ovl rule add red --from app --to dns:api.example.com --port 443" },
     { what: "Everything, from the workloads with a label", line: "ovl rule add red --from label:role=admin --to any" },
   ],
-  arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },
+  arguments: { network: NETWORK_ARGUMENT },
   options: {
     from: { ...SELECTOR, description: `The clients: ${SELECTORS}` },
     to: { ...SELECTOR, description: "The servers, in the same forms, or dns:NAME, dns:*.SUFFIX or net:consul" },
@@ -65,7 +66,7 @@ export const ruleLs = listCommand(RULES, {
     { what: "All rules", line: "ovl rule ls" },
     { what: "Those of one network", line: "ovl rule ls red" },
   ],
-  arguments: { network: { name: "NET", description: "Only rules of this network", optional: true, format: "network" } },
+  arguments: { network: { ...NETWORK_ARGUMENT, description: "Only rules of this network", optional: true } },
   columns: () => COLUMNS,
   word: ({ id }) => id,
 })

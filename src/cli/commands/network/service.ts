@@ -11,7 +11,7 @@ import {
   newSettings,
 } from "../../../model/services/settings.ts"
 import { defineCommand } from "../../command.ts"
-import type { OptionTable, OptionValues } from "../../option.ts"
+import { type OptionTable, type OptionValues, givenList } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { type Columns, escapeControls } from "../../render/text.ts"
 import { listCommand, referenceTo, removeCommand } from "../../resource-commands.ts"
@@ -120,9 +120,8 @@ function laterSettings(command: "CREATE" | "UPDATE") {
 function requestOf(options: OptionValues<typeof SETTINGS & ReturnType<typeof laterSettings>>): ServiceUpdate {
   const { port, select, check, interval, vip, publish } = options
   if (vip.length > 2) throw usageError("address_invalid", "--vip: more than two addresses", "give one of each family")
-  const given = (list: string[]) => (list.length > 0 ? list : undefined)
   return {
-    ports: given(port),
+    ports: givenList(port),
     select,
     check,
     checkHost: options["check-host"],
@@ -134,8 +133,8 @@ function requestOf(options: OptionValues<typeof SETTINGS & ReturnType<typeof lat
     prefer: options.prefer as ServiceUpdate["prefer"],
     vip: vip[0],
     vip6: vip[1],
-    publish: given(publish),
-    publishFrom: given(options["publish-from"]),
+    publish: givenList(publish),
+    publishFrom: givenList(options["publish-from"]),
   }
 }
 

@@ -1,3 +1,4 @@
+import { givenList } from "../../option.ts"
 import { defineCommand } from "../../command.ts"
 import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
@@ -61,7 +62,7 @@ export const networkUpdate = defineCommand({
     const update = {
       ...collectSettings(IN_PLACE_SETTINGS, readSetting),
       labels: labelsOf(`network ${name}`, options.label),
-      removeLabels: options["label-rm"].length > 0 ? options["label-rm"] : undefined,
+      removeLabels: givenList(options["label-rm"]),
     }
     if (Object.values(update).every((value) => value === undefined))
       throw optionMissing(

@@ -5,7 +5,7 @@ import { parseExposedPorts } from "../../../model/endpoints/host-device.ts"
 import { checkTapName, CONTAINER_PATTERN } from "../../../model/name-rule.ts"
 import { defineCommand } from "../../command.ts"
 import { labelsOf } from "../../labels.ts"
-import type { OptionTable, OptionValues } from "../../option.ts"
+import { type OptionTable, type OptionValues, givenList } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import type { Context, BaseContext } from "../../context.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
@@ -180,7 +180,7 @@ export const attach = defineCommand({
       tap,
       user: options.user,
       ...(options.host && { host: true, expose: options.expose }),
-      publish: options.publish.length === 0 ? undefined : options.publish,
+      publish: givenList(options.publish),
       publishFrom: await publishFromOf(context),
       name: options.wireguard ?? options.name,
       ifname: options.ifname,

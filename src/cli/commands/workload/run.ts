@@ -22,7 +22,7 @@ import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
 import { requireRoot, requireTerminal } from "../../preconditions.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
-import { type OptionTable, type OptionValues, splitPair } from "../../option.ts"
+import { type OptionTable, type OptionValues, splitPair, givenList } from "../../option.ts"
 import { publishFromOf, publishFromOption } from "../../publish-from.ts"
 
 /** Exit status after SIGKILL. */
@@ -325,14 +325,14 @@ function specOf({ options, io, settings, arguments: { command } }: RunContext): 
     networks: options.network,
     name: options.name,
     hostname: options.hostname,
-    aliases: options.alias.length === 0 ? undefined : options.alias,
+    aliases: givenList(options.alias),
     labels: labelsOf("run", options.label),
-    addHosts: options["add-host"].length === 0 ? undefined : options["add-host"],
+    addHosts: givenList(options["add-host"]),
     ip: options.ip,
     ip6: options.ip6,
     mac: options.mac,
-    publish: options.publish.length === 0 ? undefined : options.publish,
-    routes: options.route.length === 0 ? undefined : options.route,
+    publish: givenList(options.publish),
+    routes: givenList(options.route),
     sysctls: options.sysctl.length === 0 ? undefined : Object.fromEntries(options.sysctl.map(splitPair)),
     command,
     detach: options.detach,
