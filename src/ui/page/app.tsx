@@ -12,7 +12,7 @@ import { Login, Revocations } from "./login.tsx"
 import { Navigation, TopBar } from "./navigation.tsx"
 import { classes, type Failure, failureOf, Session, timeOf } from "./parts.tsx"
 import { may } from "./rights.ts"
-import { SCREENS } from "./screens.tsx"
+import { SCREENS } from "./screens.ts"
 import { linkToDetails } from "./selection.ts"
 import { hasToken, logInWith, logOut } from "./session.ts"
 import { useView } from "./view.ts"
@@ -115,7 +115,7 @@ function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
             {!connected && (
               <p class="note warning outdated">{`The daemon does not answer. This is the state of ${timeOf(cluster.loadedAt)}.`}</p>
             )}
-            {screen.draw(view)}
+            <screen.Body view={view} />
           </main>
           {view.selection && <Details view={view} selection={view.selection} />}
         </div>

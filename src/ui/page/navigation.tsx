@@ -9,7 +9,7 @@ import { hasUserKeys } from "./key-requests.ts"
 import { usePolled } from "./polled.ts"
 import { verdictOf } from "./verdict.ts"
 import { classes, Status } from "./parts.tsx"
-import type { Screen } from "./screens.tsx"
+import type { Screen } from "./screens.ts"
 
 const KEYS_PAUSE_MS = 30_000
 
