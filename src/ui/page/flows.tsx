@@ -15,7 +15,7 @@ import { FlowPicture } from "./flow-picture.tsx"
 import { LOOKS, lookOf, type ShownFlow, shownFlows } from "./flow-states.ts"
 import { NextStep } from "./next-step.tsx"
 import { NetworkAccess, recordsFlows } from "./network-access.tsx"
-import { Command, dateOf, ErrorNote, type Level, Notes, ScreenHeader, Status } from "./parts.tsx"
+import { Command, dateOf, ErrorNote, type Level, Notes, ScreenHeader, Status, NameChoice } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { AddRule, planToAllow, RULE_COLUMNS, RuleTable } from "./rules.tsx"
 import { type Column, Table } from "./table.tsx"
@@ -51,14 +51,9 @@ export function Flows({ view }: { view: View }) {
             </a>
           ))}
         </nav>
-        <select aria-label="Network" onChange={(event: Event) => choose((event.target as HTMLSelectElement).value)}>
+        <NameChoice label="Network" names={networks.map(({ name }) => name)} chosen={network?.name} onValue={choose}>
           {!network && <option selected>Choose a network</option>}
-          {networks.map(({ id, name }) => (
-            <option key={id} value={name} selected={id === network?.id}>
-              {name}
-            </option>
-          ))}
-        </select>
+        </NameChoice>
       </ScreenHeader>
       {network ? (
         <NetworkFlows key={`${network.id} ${egress}`} network={network} egress={egress} view={view} />

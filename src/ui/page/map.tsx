@@ -16,7 +16,7 @@ import {
   mapModel,
 } from "./map-model.ts"
 import { NextStep } from "./next-step.tsx"
-import { classes, countOf, Hint, hueStyle } from "./parts.tsx"
+import { classes, countOf, Hint, hueStyle, NameChoice } from "./parts.tsx"
 import { hostState, Picture, selecting } from "./picture.tsx"
 import { isFailing, type Service } from "./service-model.ts"
 import { ServiceLinks } from "./services.tsx"
@@ -91,17 +91,9 @@ function Undrawn({ model, search, choose }: { model: MapModel; search: string; c
   return (
     <div class="note toolbar undrawn">
       <span>{`Not drawn: ${countOf(others.length, "network")} with ${countOf(model.undrawn, "endpoint")}.`}</span>
-      <select
-        aria-label="Draw another network"
-        onChange={(event: Event) => choose((event.target as HTMLSelectElement).value)}
-      >
+      <NameChoice label="Draw another network" names={others.map(({ name }) => name)} onValue={choose}>
         <option selected>Draw one of them</option>
-        {others.map(({ id, name }) => (
-          <option key={id} value={name}>
-            {name}
-          </option>
-        ))}
-      </select>
+      </NameChoice>
       <a href={linkTo("endpoints", { q: search })}>All endpoints as a table</a>
     </div>
   )

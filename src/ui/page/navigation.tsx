@@ -8,7 +8,7 @@ import { useState } from "./hooks.ts"
 import { hasUserKeys } from "./key-requests.ts"
 import { usePolled } from "./polled.ts"
 import { verdictOf } from "./verdict.ts"
-import { classes, Status } from "./parts.tsx"
+import { classes, Status, NameChoice } from "./parts.tsx"
 import type { Screen } from "./screens.ts"
 
 const KEYS_PAUSE_MS = 30_000
@@ -83,15 +83,6 @@ function hasTenants({ tenants }: Cluster): boolean {
 function TenantChoice({ cluster }: { cluster: Cluster }) {
   const { tenant, tenants } = cluster
   if (!hasTenants(cluster)) return null
-  const choose = (event: Event) =>
-    navigate(linkTo(parseAddress(location.hash).screen, { tenant: (event.target as HTMLSelectElement).value }))
-  return (
-    <select aria-label="Tenant" onChange={choose}>
-      {tenants.map(({ name }) => (
-        <option key={name} value={name} selected={name === tenant}>
-          {name}
-        </option>
-      ))}
-    </select>
-  )
+  const choose = (name: string) => navigate(linkTo(parseAddress(location.hash).screen, { tenant: name }))
+  return <NameChoice label="Tenant" names={tenants.map(({ name }) => name)} chosen={tenant} onValue={choose} />
 }

@@ -179,3 +179,25 @@ export function timeOf(time: string | number): string {
 export function dateOf(time: string | number): string {
   return DATE.format(new Date(time))
 }
+
+interface NameChoiceProps {
+  label: string
+  names: readonly string[]
+  chosen?: string
+  onValue(name: string): void
+  /** The options that come before the names. */
+  children?: Child
+}
+
+export function NameChoice({ label, names, chosen, onValue, children }: NameChoiceProps) {
+  return (
+    <select aria-label={label} onChange={(event: Event) => onValue((event.target as HTMLSelectElement).value)}>
+      {children}
+      {names.map((name) => (
+        <option key={name} value={name} selected={name === chosen}>
+          {name}
+        </option>
+      ))}
+    </select>
+  )
+}

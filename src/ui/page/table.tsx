@@ -8,7 +8,7 @@ import { linkWith, navigate, type Params, useAddress } from "./address.ts"
 import { Search, SHORT_LIST_MAX } from "./form.tsx"
 import { compareNames } from "./map-model.ts"
 import { NextStep } from "./next-step.tsx"
-import { classes, countOf, ErrorNote, type Failure } from "./parts.tsx"
+import { classes, countOf, ErrorNote, type Failure, NameChoice } from "./parts.tsx"
 import { columnId, type ColumnModel, filterRows, type Indexed, indexRows, sortRows } from "./table-model.ts"
 
 const PAGE_ROWS = 50
@@ -113,16 +113,11 @@ function Filter<Row>({ column, all, at, chosen, set }: FilterProps<Row>) {
     return [...texts].filter(Boolean).sort(compareNames)
   }, [all, chosen])
   if (options.length < 2 && chosen === "") return null
-  const choose = (event: Event) => set({ [columnId(column)]: (event.target as HTMLSelectElement).value })
+  const choose = (text: string) => set({ [columnId(column)]: text })
   return (
-    <select aria-label={`Filter by ${column.title.toLowerCase()}`} onChange={choose}>
+    <NameChoice label={`Filter by ${column.title.toLowerCase()}`} names={options} chosen={chosen} onValue={choose}>
       <option value="" selected={chosen === ""}>{`Any ${column.title.toLowerCase()}`}</option>
-      {options.map((text) => (
-        <option key={text} value={text} selected={text === chosen}>
-          {text}
-        </option>
-      ))}
-    </select>
+    </NameChoice>
   )
 }
 

@@ -15,7 +15,7 @@ import { Search } from "../form.tsx"
 import { useState } from "../hooks.ts"
 import { recordsFlows } from "../network-access.tsx"
 import { NextStep } from "../next-step.tsx"
-import { classes, countOf, DetailsLink, ErrorNote, Notes, Status } from "../parts.tsx"
+import { classes, countOf, DetailsLink, ErrorNote, Notes, Status, NameChoice } from "../parts.tsx"
 import { PlaybackButtons, usePlayback } from "../playback.tsx"
 import { usePolled } from "../polled.ts"
 import { Remedy, TraceForm, type Traced, type Tracer, TraceWarnings, Verdict } from "../trace-form.tsx"
@@ -57,14 +57,14 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
     <div class="screen topology">
       <div class="toolbar">
         <Search label="Find a workload" count={all.length} value={search} onValue={setSearch} />
-        <select aria-label="Network" onChange={(event: Event) => setNetwork((event.target as HTMLSelectElement).value)}>
+        <NameChoice
+          label="Network"
+          names={cluster.networks.map(({ name }) => name)}
+          chosen={network}
+          onValue={setNetwork}
+        >
           <option value="">All networks</option>
-          {cluster.networks.map(({ id, name }) => (
-            <option key={id} value={name} selected={name === network}>
-              {name}
-            </option>
-          ))}
-        </select>
+        </NameChoice>
         <span class="count">{`${countOf(drawn.length, "workload")}, ${countOf(networks.length, "network")}`}</span>
       </div>
       <ErrorNote failure={failure} />
