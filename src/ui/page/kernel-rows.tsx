@@ -1,11 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
+import { usePolled } from "./polled.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { RequestResult } from "../../model/diagnostics/requests.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import { request } from "./api.ts"
-import { useFrameEffect, useState } from "./hooks.ts"
 import { Command, failureOf } from "./parts.tsx"
 
 /** The most rows that are shown for one command. */
@@ -23,7 +23,7 @@ interface KernelRowsProps {
 }
 
 export function KernelRows({ network, host, shows }: KernelRowsProps) {
-  const result = useKernel(network, host)
+  const [result] = usePolled(() => loadKernel(network, host), [network, host], RELOAD_MS)
   const kernel = result && "answer" in result ? result.answer : undefined
   const namespace = kernel?.netns.split("/").at(-1) ?? ""
   const groups = Map.groupBy(kernel?.rows.filter(shows) ?? [], (row) => commandOf(row, namespace))
@@ -49,25 +49,9 @@ export function KernelRows({ network, host, shows }: KernelRowsProps) {
   )
 }
 
-/** Polls a host's kernel objects of a network. Returns null until the first answer. */
-function useKernel(network: NetworkView, host: string): RequestResult<"kernel"> | null {
-  const [result, setResult] = useState<RequestResult<"kernel"> | null>(null)
-  useFrameEffect(() => {
-    let isCurrent = true
-    const load = async () => {
-      if (document.hidden) return
-      const asked = request<RequestResult<"kernel">>("GET", `/ui/kernel/${encodeURIComponent(host)}/${network.id}`)
-      const loaded = await asked.catch((error) => ({ failure: failureOf(error).message }))
-      if (isCurrent) setResult(loaded)
-    }
-    void load()
-    const timer = setInterval(load, RELOAD_MS)
-    return () => {
-      isCurrent = false
-      clearInterval(timer)
-    }
-  }, [network, host])
-  return result
+function loadKernel(network: NetworkView, host: string): Promise<RequestResult<"kernel">> {
+  const asked = request<RequestResult<"kernel">>("GET", `/ui/kernel/${encodeURIComponent(host)}/${network.id}`)
+  return asked.catch((error) => ({ failure: failureOf(error).message }))
 }
 
 function searchText({ object, device, found, expected }: KernelRow, namespace: string): string {
