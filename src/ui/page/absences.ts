@@ -35,7 +35,11 @@ export function withStates(networks: NetworkView[], doubts: readonly string[]): 
   const marked = (endpoint: EndpointView): ShownEndpoint => ({
     ...endpoint,
     unverified: doubts.includes(endpoint.node),
-    paused: doubts.includes(`${endpoint.workload ?? endpoint.name} on ${endpoint.node}`),
+    paused: doubts.includes(`${workloadName(endpoint)} on ${endpoint.node}`),
   })
   return doubts.length > 0 ? networks.map((each) => ({ ...each, endpoints: each.endpoints.map(marked) })) : networks
+}
+
+export function workloadName({ name, workload }: EndpointView): string {
+  return workload ?? name
 }

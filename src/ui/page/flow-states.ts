@@ -8,7 +8,7 @@ import type { NetworkView } from "../../model/networks/network.ts"
 import { CONSUL_SELECTOR } from "../../model/services/selector.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import type { LabFacts } from "../lab-facts.ts"
-import type { NodeAbsence, ShownEndpoint } from "./absences.ts"
+import { type NodeAbsence, type ShownEndpoint, workloadName } from "./absences.ts"
 import { faultsBetween } from "./lab-faults.ts"
 import type { Service } from "./service-model.ts"
 
@@ -71,7 +71,7 @@ export function shownFlows(
   { cluster, services, workloadOf, absences }: Servers,
   now = Date.now(),
 ): ShownFlow[] {
-  const endpoints = new Map<string, ShownEndpoint>(network.endpoints.map((each) => [each.workload ?? each.name, each]))
+  const endpoints = new Map<string, ShownEndpoint>(network.endpoints.map((each) => [workloadName(each), each]))
   const running = new Set([...endpoints].map(([workload, { aliases }]) => stemOf({ workload, aliases })))
   const own = services.filter((service) => service.own?.network === network.name)
   const addresses = network.endpoints.flatMap(({ ip, ip6 }) => [ip, ip6].flatMap((each) => (each ? bareIp(each) : [])))

@@ -1,11 +1,12 @@
 /** Finds the faults of a lab that apply to endpoints. */
+import { workloadName } from "./absences.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
 import type { ShownFault } from "../lab-facts.ts"
 
 /** Returns the name of the endpoint's workload as the commands of `ovl lab` take it. */
 export function nameInLab(endpoint: EndpointView): string {
-  return qualifiedName({ name: endpoint.workload ?? endpoint.name, tenant: endpoint.tenant })
+  return qualifiedName({ name: workloadName(endpoint), tenant: endpoint.tenant })
 }
 
 export function networkInLab({ network, tenant }: EndpointView): string {

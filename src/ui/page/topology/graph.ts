@@ -2,6 +2,7 @@
  * Builds the boxes of the topology and the lines between them. A network is a frame around the workloads that are only
  * on it. A network that merely joins a router to one other workload is a line.
  */
+import { workloadName } from "../absences.ts"
 import { flowPortText } from "../../../model/flows/text.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
@@ -10,7 +11,7 @@ import { hasLine, LOOKS, lookOf, type ShownFlow } from "../flow-states.ts"
 import { type Box, boxId, type Line, serviceId } from "./elements.ts"
 import type { Step } from "./trace-steps.ts"
 import { type Way, withTrace } from "./trace-ways.ts"
-import { forwardsFor, type Sources, type Workload, workloadName } from "./workloads.ts"
+import { forwardsFor, type Sources, type Workload } from "./workloads.ts"
 import { listOf } from "../../../base/name-list.ts"
 
 /** The most lines that are drawn. The time of a layout grows faster than the number of its lines. */

@@ -1,4 +1,5 @@
 /** What is written on boxes and lines beyond their names: the addresses in use, and the faults of a lab. */
+import { workloadName } from "../absences.ts"
 import { listOf } from "../../../base/name-list.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import type { Inside } from "../../../model/diagnostics/trace.ts"
@@ -6,7 +7,7 @@ import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import type { ShownFault } from "../../lab-facts.ts"
 import { faultsBetween, groupOf } from "../lab-faults.ts"
 import type { Line } from "./elements.ts"
-import { type Workload, workloadName } from "./workloads.ts"
+import type { Workload } from "./workloads.ts"
 
 const NAMES_MAX = 2
 

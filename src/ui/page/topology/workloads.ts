@@ -1,4 +1,5 @@
 /** Groups a tenant's endpoints into workloads, and chooses which workloads are drawn. */
+import { workloadName } from "../absences.ts"
 import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import { ROUTE_PROGRAM, TAP_PROGRAM, WIREGUARD_PROGRAM } from "../../../model/endpoints/endpoint-kind.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
@@ -38,10 +39,6 @@ const KINDS: Record<string, string> = {
   [TAP_PROGRAM]: "guest",
   [ROUTE_PROGRAM]: "router",
   [WIREGUARD_PROGRAM]: "WireGuard",
-}
-
-export function workloadName({ name, workload }: EndpointView): string {
-  return workload ?? name
 }
 
 /** Returns the workloads of the networks, sorted by name. */
