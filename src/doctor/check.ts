@@ -1,7 +1,7 @@
 /** The interface of a check of `ovl doctor`, and helpers to build findings. A check never changes the host. */
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { CheckLevel, DoctorCheck } from "../model/diagnostics/doctor.ts"
-import type { DoctorContext } from "./context.ts"
+import type { DoctorContext, DaemonAnswers } from "./context.ts"
 
 export interface Finding {
   /** The finding's name, set by checks that report several things. It defaults to the name of the check. */
@@ -38,6 +38,20 @@ export function withoutDaemon(error: OvlError): Finding {
   return skipped("not checked: no daemon answers")
 }
 
+/** Returns a check that is skipped unless the daemon answers. */
+export function daemonCheck(
+  name: string,
+  judge: (answers: DaemonAnswers, context: DoctorContext) => Finding[] | Promise<Finding[]>,
+): Check {
+  return {
+    name,
+    async run(context) {
+      const answers = await context.daemonAnswers()
+      return answers instanceof OvlError ? [withoutDaemon(answers)] : judge(answers, context)
+    },
+  }
+}
+
 export const NEEDS_ROOT = skipped("not checked: root is required", "run `ovl doctor` as root")
 
 /** Runs a check, and returns at least one finding. It never rejects, because an error becomes a finding. */
@@ -64,6 +78,6 @@ export function findingsOrError(run: () => Finding[]): Finding[] {
 
 function findingOfError(thrown: unknown): Finding {
   const error = asOvlError(thrown)
-  if (error instanceof OvlError && error.kind === "forbidden") return NEEDS_ROOT
+  if (error.kind === "forbidden") return NEEDS_ROOT
   return warning(`the check failed: ${error.message}`, error.hint)
 }

@@ -9,7 +9,7 @@ import { effectText, faultsOf } from "../../model/nodes/problem-causes.ts"
 import { etcdUrl } from "../../model/store/store-url.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
-import { type Check, failed, type Finding, ok, skipped, warning, withoutDaemon } from "../check.ts"
+import { type Check, failed, type Finding, ok, skipped, warning, withoutDaemon, daemonCheck } from "../check.ts"
 
 /** The codes of the status problems that the `tunnel` check reports. */
 const TUNNEL_PROBLEMS: readonly string[] = ["handshake_failed", "tunnel_mtu"]
@@ -17,15 +17,10 @@ const TUNNEL_PROBLEMS: readonly string[] = ["handshake_failed", "tunnel_mtu"]
 const PATH_PROBLEMS: readonly string[] = ["path_mtu", "path_blocked"]
 
 /** Reports which WireGuard this node uses, and the path to each node that it talks to through the tunnel. */
-export const tunnel: Check = {
-  name: "tunnel",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return [withoutDaemon(answers)]
-    if (!answers.status.tunnel) return [skipped("not checked: this node does not use the tunnel")]
-    return tunnelFindings(answers.status, answers.status.tunnel)
-  },
-}
+export const tunnel = daemonCheck("tunnel", (answers) => {
+  if (!answers.status.tunnel) return [skipped("not checked: this node does not use the tunnel")]
+  return tunnelFindings(answers.status, answers.status.tunnel)
+})
 
 function tunnelFindings({ node, problems, paths: inUse = [] }: StatusView, view: TunnelView): Finding[] {
   // Plain VXLAN carries the frames of a pair whose tunnel is only tried or kept.
@@ -127,15 +122,9 @@ export function clockFinding(paths: readonly ProbeView[]): Finding {
 }
 
 /** Reports whether the underlay passes jumbo frames, or could with a higher MTU. That is advice, never a warning. */
-export const jumboFrames: Check = {
-  name: "jumbo frames",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return [withoutDaemon(answers)]
-    if (answers.paths instanceof OvlError) return [NOT_PROBED]
-    const advice = jumboAdvice(context.facts, answers.status.node.address, answers.paths)
-    if (advice === null)
-      return [skipped("no advice: the probes and the host's network interface suggest no larger MTU")]
-    return [{ ...ok(advice.message), hint: advice.hint ?? "" }]
-  },
-}
+export const jumboFrames = daemonCheck("jumbo frames", (answers, context) => {
+  if (answers.paths instanceof OvlError) return [NOT_PROBED]
+  const advice = jumboAdvice(context.facts, answers.status.node.address, answers.paths)
+  if (advice === null) return [skipped("no advice: the probes and the host's network interface suggest no larger MTU")]
+  return [{ ...ok(advice.message), hint: advice.hint ?? "" }]
+})

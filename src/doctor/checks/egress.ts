@@ -6,7 +6,6 @@ import { EgressProbe, type EgressInterface } from "../../agent/forwarding/egress
 import type { ProbeTarget } from "../../agent/forwarding/probe-peers.ts"
 import { ProbeIds } from "../../agent/forwarding/probe-tools.ts"
 import { hintFor, withCause } from "../../agent/observations/cause-search.ts"
-import { OvlError } from "../../base/errors.ts"
 import { PEER_PORT } from "../../base/limits.ts"
 import { systemClock, systemRandom } from "../../linux/runtime/system-clock.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
@@ -16,35 +15,30 @@ import { USER_CHAIN } from "../../model/kernel/firewall.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import type { NodeView } from "../../model/nodes/node.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
-import { type Check, type Finding, failed, NEEDS_ROOT, ok, skipped, warning, withoutDaemon } from "../check.ts"
+import { type Finding, failed, NEEDS_ROOT, ok, skipped, warning, daemonCheck } from "../check.ts"
 import type { DoctorContext } from "../context.ts"
 import { firewalldRemedy } from "../firewall/blockages.ts"
 
 const UNKNOWN_CAUSE_HINT = "see `nft list ruleset`, `iptables -t mangle -S`, `ip rule` and `tc qdisc`"
 
-export const egress: Check = {
-  name: "egress",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return [withoutDaemon(answers)]
-    if (!context.options.isRoot) return [NEEDS_ROOT]
-    const self = answers.status.node
-    const own = answers.endpoints.filter(({ node, state }) => node === self.name && state === "up")
-    const findings: Finding[] = []
-    const filtered = new Set(context.kernel.edge.installedAddresses())
-    const isFiltered = ({ egress }: EndpointView) => egress !== null && filtered.has(bareIp(egress.ip))
-    own.sort((a, b) => Number(isFiltered(a)) - Number(isFiltered(b)))
-    for (const family of [4, 6] as const) {
-      const [source] = own.values().flatMap((endpoint) => sourcesOf(context, endpoint, family))
-      const others = answers.nodes.filter(({ id }) => id !== self.id)
-      if (!source) continue
-      // The filter of closed egress passes only the probe that stays in the host.
-      const target = filtered.has(source.address) ? undefined : destination(others, context.facts, family)
-      findings.push(await tryEgress(context, source, target))
-    }
-    return findings.length > 0 ? findings : [skipped("not checked: no workload of this node has egress")]
-  },
-}
+export const egress = daemonCheck("egress", async (answers, context) => {
+  if (!context.options.isRoot) return [NEEDS_ROOT]
+  const self = answers.status.node
+  const own = answers.endpoints.filter(({ node, state }) => node === self.name && state === "up")
+  const findings: Finding[] = []
+  const filtered = new Set(context.kernel.edge.installedAddresses())
+  const isFiltered = ({ egress }: EndpointView) => egress !== null && filtered.has(bareIp(egress.ip))
+  own.sort((a, b) => Number(isFiltered(a)) - Number(isFiltered(b)))
+  for (const family of [4, 6] as const) {
+    const [source] = own.values().flatMap((endpoint) => sourcesOf(context, endpoint, family))
+    const others = answers.nodes.filter(({ id }) => id !== self.id)
+    if (!source) continue
+    // The filter of closed egress passes only the probe that stays in the host.
+    const target = filtered.has(source.address) ? undefined : destination(others, context.facts, family)
+    findings.push(await tryEgress(context, source, target))
+  }
+  return findings.length > 0 ? findings : [skipped("not checked: no workload of this node has egress")]
+})
 
 type Source = EgressInterface & { name: string }
 

@@ -1,20 +1,14 @@
 /** Reports what the daemon has observed of the node's functions, and what it has not. */
-import { OvlError } from "../../base/errors.ts"
 import { listOf } from "../../base/name-list.ts"
 import type { ObservationView } from "../../model/nodes/observation.ts"
 import { DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
-import { type Check, type Finding, ok, skipped, warning, withoutDaemon } from "../check.ts"
+import { type Finding, ok, skipped, warning, daemonCheck } from "../check.ts"
 
-export const functions: Check = {
-  name: "functions",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return [withoutDaemon(answers)]
-    const { observations } = answers.status
-    if (observations === undefined) return [skipped("not checked: the daemon's version observes no functions")]
-    return functionFindings(observations)
-  },
-}
+export const functions = daemonCheck("functions", (answers) => {
+  const { observations } = answers.status
+  if (observations === undefined) return [skipped("not checked: the daemon's version observes no functions")]
+  return functionFindings(observations)
+})
 
 /**
  * Returns a finding for the working subjects of each function, and one for each symptom and each reason not to observe.

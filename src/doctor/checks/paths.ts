@@ -3,32 +3,27 @@ import { OvlError } from "../../base/errors.ts"
 import { probeFaults, type ProbeView, withWorkaround } from "../../model/diagnostics/probe.ts"
 import type { PathView } from "../../model/nodes/node.ts"
 import { explainedPath } from "../../model/tunnel/usage.ts"
-import { type Check, failed, type Finding, ok, skipped, warning, withoutDaemon } from "../check.ts"
+import { failed, type Finding, ok, skipped, warning, daemonCheck } from "../check.ts"
 import { firewalldRemedy } from "../firewall/blockages.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { Problem } from "../../model/problem.ts"
 
 /** Checks whether VXLAN passes between this node and every other node, in each direction. */
-export const paths: Check = {
-  name: "ways",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return [withoutDaemon(answers)]
-    const { paths: views, status, nodes } = answers
-    const inUse = pairFindings(status.node.name, status.paths ?? [], views instanceof OvlError ? [] : views)
-    if (views instanceof OvlError) return [warning(`not probed: ${views.message}`, views.hint), ...inUse]
-    const others = nodes.filter(({ id, state }) => id !== status.node.id && state !== "left")
-    if (views.length === 0 && answers.unlisted.includes("nodes")) return [skipped("not checked: no node is known")]
-    if (views.length === 0 && others.length === 0) return [ok("no other node yet")]
-    const alive = new Set(others.filter(({ state }) => state === "alive").map(({ name }) => name))
-    const remedy = await firewalldRemedy(context.blockages(), "vxlan")
-    const probed = views.flatMap((view) => {
-      const findings = pathFindings(status.node.name, view, alive.has(view.node), remedy)
-      return findings.map((finding) => withKnownRemedy(finding, view.node, status.problems))
-    })
-    return [...probed, ...inUse]
-  },
-}
+export const paths = daemonCheck("ways", async (answers, context) => {
+  const { paths: views, status, nodes } = answers
+  const inUse = pairFindings(status.node.name, status.paths ?? [], views instanceof OvlError ? [] : views)
+  if (views instanceof OvlError) return [warning(`not probed: ${views.message}`, views.hint), ...inUse]
+  const others = nodes.filter(({ id, state }) => id !== status.node.id && state !== "left")
+  if (views.length === 0 && answers.unlisted.includes("nodes")) return [skipped("not checked: no node is known")]
+  if (views.length === 0 && others.length === 0) return [ok("no other node yet")]
+  const alive = new Set(others.filter(({ state }) => state === "alive").map(({ name }) => name))
+  const remedy = await firewalldRemedy(context.blockages(), "vxlan")
+  const probed = views.flatMap((view) => {
+    const findings = pathFindings(status.node.name, view, alive.has(view.node), remedy)
+    return findings.map((finding) => withKnownRemedy(finding, view.node, status.problems))
+  })
+  return [...probed, ...inUse]
+})
 
 /** Puts the remedy first that the status has for the blocked path to the peer, unless it only leads to the doctor. */
 function withKnownRemedy(finding: Finding, peer: string, problems: readonly Problem[]): Finding {

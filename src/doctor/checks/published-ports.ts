@@ -3,7 +3,6 @@
  * from outside, so the first packet of such a connection is followed through the host's rules.
  */
 import { deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
-import { OvlError } from "../../base/errors.ts"
 import type { FollowedPacket } from "../../kernel/causes/follow-packet.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
@@ -13,7 +12,7 @@ import { formatHostPorts } from "../../model/ports/port-mapping-text.ts"
 import { pairAddress, transitOf } from "../../model/services/transit.ts"
 import { udpPort } from "../../model/wireguard/client-namespace.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
-import { type Check, type Finding, failed, NEEDS_ROOT, ok, skipped, warning, withoutDaemon } from "../check.ts"
+import { type Finding, failed, NEEDS_ROOT, ok, skipped, warning, daemonCheck } from "../check.ts"
 import type { DaemonAnswers } from "../context.ts"
 import type { HostFirewall, Obstacle } from "../firewall/host-firewall.ts"
 import { ANY_HOST, CLIENT_PORT } from "../firewall/needs.ts"
@@ -31,35 +30,28 @@ interface Connection {
   to: string
 }
 
-export const publishedPorts: Check = {
-  name: "published ports",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return [withoutDaemon(answers)]
-    if (!context.options.isRoot) return [NEEDS_ROOT]
-    const self = answers.status.node
-    // Ports whose transit device is missing are skipped. The daemon's status says why it is missing.
-    const ofServices = portsOfServices(answers).filter(({ out }) =>
-      context.kernel.observeInterface(HOST_NAMESPACE, out),
-    )
-    const published = [...portsOfWorkloads(answers), ...ofServices, ...portsOfWireguard(answers)].filter(isPublic)
-    if (published.length === 0) return [skipped("not checked: no IPv4 port is published to other hosts")]
-    const firewall = await context.firewall(4)
-    const connections = published.map(({ name, mapping, out, to }) => {
-      const device = deviceWithAddress(context.facts, mapping.address ?? self.address)
-      const what = `${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)} of ${name}`
-      return { what, mapping, device: device === "lo" ? null : device, out, to }
-    })
-    const found = connections.flatMap((connection) =>
-      firewall.obstaclesTo(firstPacket(connection)).map((obstacle) => closed(connection, obstacle)),
-    )
-    found.push(...hiddenClients(connections, firewall))
-    if (found.length > 0) return found
-    const [unread] = unreadFindings(firewall)
-    if (unread) return [skipped(unread.detail, unread.hint)]
-    return [ok("no rule found that closes one to all other hosts; no packet was sent")]
-  },
-}
+export const publishedPorts = daemonCheck("published ports", async (answers, context) => {
+  if (!context.options.isRoot) return [NEEDS_ROOT]
+  const self = answers.status.node
+  // Ports whose transit device is missing are skipped. The daemon's status says why it is missing.
+  const ofServices = portsOfServices(answers).filter(({ out }) => context.kernel.observeInterface(HOST_NAMESPACE, out))
+  const published = [...portsOfWorkloads(answers), ...ofServices, ...portsOfWireguard(answers)].filter(isPublic)
+  if (published.length === 0) return [skipped("not checked: no IPv4 port is published to other hosts")]
+  const firewall = await context.firewall(4)
+  const connections = published.map(({ name, mapping, out, to }) => {
+    const device = deviceWithAddress(context.facts, mapping.address ?? self.address)
+    const what = `${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)} of ${name}`
+    return { what, mapping, device: device === "lo" ? null : device, out, to }
+  })
+  const found = connections.flatMap((connection) =>
+    firewall.obstaclesTo(firstPacket(connection)).map((obstacle) => closed(connection, obstacle)),
+  )
+  found.push(...hiddenClients(connections, firewall))
+  if (found.length > 0) return found
+  const [unread] = unreadFindings(firewall)
+  if (unread) return [skipped(unread.detail, unread.hint)]
+  return [ok("no rule found that closes one to all other hosts; no packet was sent")]
+})
 
 function portsOfWorkloads({ endpoints, status }: DaemonAnswers) {
   return endpoints.flatMap(({ node, name, tenant, egress, ports }) =>
