@@ -175,56 +175,42 @@ const WRITES_NATIVELY = "ovl writes its rules as native tables, which do not out
 const IPTABLES: readonly KernelOption[] = [
   {
     name: "iptables filter",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["IP_NF_FILTER", "NFT_COMPAT"],
     modules: ["nft_compat", "xt_tcpudp"],
     attempt: rule(4, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} -j DROP`),
   },
   {
     name: "iptables comments",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["NETFILTER_XT_MATCH_COMMENT"],
     modules: ["xt_comment"],
     attempt: rule(4, "filter", "INPUT -m comment --comment ovl -j ACCEPT"),
   },
   {
     name: "iptables conntrack",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["NETFILTER_XT_MATCH_CONNTRACK"],
     modules: ["xt_conntrack"],
     attempt: rule(4, "filter", "INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"),
   },
   {
     name: "iptables nat",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["NETFILTER_XT_TARGET_MASQUERADE", "IP_NF_TARGET_MASQUERADE"],
     modules: ["xt_MASQUERADE"],
     attempt: rule(4, "nat", "POSTROUTING -s 172.18.0.0/16 -j MASQUERADE"),
   },
   {
     name: "iptables raw",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["IP_NF_RAW"],
     modules: ["iptable_raw"],
     attempt: rule(4, "raw", "PREROUTING -d 127.0.0.0/8 ! -i lo -j DROP"),
   },
   {
     name: "iptables MARK",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["NETFILTER_XT_MARK"],
     modules: ["xt_mark"],
     attempt: rule(4, "filter", "INPUT -j MARK --set-xmark 1/1"),
   },
   {
     name: "iptables addrtype and DNAT",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["NETFILTER_XT_MATCH_ADDRTYPE"],
     modules: ["xt_addrtype", "xt_nat"],
     attempt: rule(
@@ -235,21 +221,17 @@ const IPTABLES: readonly KernelOption[] = [
   },
   {
     name: "ip6tables filter",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["IP6_NF_FILTER", "NFT_COMPAT"],
     modules: ["nft_compat", "xt_tcpudp"],
     attempt: rule(6, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} -j DROP`),
   },
   {
     name: "ip6tables nat",
-    consequence: WRITES_NATIVELY,
-    required: false,
     config: ["IP6_NF_NAT", "NFT_COMPAT"],
     modules: ["xt_MASQUERADE"],
     attempt: rule(6, "nat", "POSTROUTING -s fd00::/64 -j MASQUERADE"),
   },
-]
+].map((option) => ({ ...option, consequence: WRITES_NATIVELY, required: false }))
 
 /**
  * The features that ovl's native nf_tables rules need. They are tried only where iptables is missing or lacks

@@ -1,4 +1,5 @@
 /** Finds and removes kernel state and files of a daemon that ended without `ovl down`. */
+import { plural } from "../../base/name-list.ts"
 import { existsSync } from "node:fs"
 import { daemonInThisNetwork, isLocked, socketPath } from "../../agent/host/run-dir.ts"
 import { StateFiles } from "../../agent/host/state-file.ts"
@@ -44,14 +45,13 @@ function liveDaemon(context: DoctorContext): string | null {
 /** Counts what ovl created on this host. Errors: not_permitted. */
 function leftOversOf({ kernel, options }: DoctorContext): string[] {
   const { namespaces, links, firewall, sysctls } = kernel.inventory()
-  const count = (number: number, one: string, many: string) =>
-    number === 0 ? [] : [`${number} ${number === 1 ? one : many}`]
+  const count = ({ length }: readonly unknown[], noun: string) => (length === 0 ? [] : [plural(length, noun)])
   return [
-    ...count(loadRecords(options.runDir, StateFiles.readOnly(options.dataDir)).length, "workload", "workloads"),
-    ...count(namespaces.length, "namespace", "namespaces"),
-    ...count(links.length, "interface", "interfaces"),
-    ...count(firewall.length, "firewall rule", "firewall rules"),
-    ...count(sysctls.length, "changed sysctl", "changed sysctls"),
+    ...count(loadRecords(options.runDir, StateFiles.readOnly(options.dataDir)), "workload"),
+    ...count(namespaces, "namespace"),
+    ...count(links, "interface"),
+    ...count(firewall, "firewall rule"),
+    ...count(sysctls, "changed sysctl"),
     ...(existsSync(socketPath(options.runDir)) ? ["a socket"] : []),
   ]
 }
