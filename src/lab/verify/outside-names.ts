@@ -2,7 +2,6 @@
  * Serves the domain names of a file's expectations while `lab verify` runs. Each name has an address of its own at the
  * outside host, so that a rule for one name opens neither another name nor the outside host's usual address.
  */
-import { OvlError } from "../../base/errors.ts"
 import { fnv1a } from "../../base/hash.ts"
 import {
   parseQuery,
@@ -14,7 +13,6 @@ import {
   writeAnswer,
   writeUpstreamQuery,
 } from "../../dns/message.ts"
-import { withNamespace } from "../../linux/namespaces.ts"
 import { formatIp, hostPrefix, ipBytes, parseSubnet, subnetSize } from "../../model/addresses/ip.ts"
 import { gatewaysOf } from "../../model/networks/network.ts"
 import { hostNameOf } from "../../model/rules/dns-selector.ts"
@@ -24,7 +22,7 @@ import { namesIn } from "../expectation.ts"
 import type { VerifiedHost, VerifiedWorkload, VerifyContext } from "./context.ts"
 import { LOOKUP } from "../../model/flows/text.ts"
 import { announceProbe } from "./probe-file.ts"
-import { exchangeByUdp, startResponder, trySend } from "./test-listeners.ts"
+import { exchangeByUdp, startResponder, answerByUdp } from "./test-listeners.ts"
 import { answeredAddresses } from "../../dns/response.ts"
 import { DNS_PORT } from "../../model/dns/queries.ts"
 
@@ -64,18 +62,8 @@ function namedHosts({ topology, outside }: VerifyContext): NamedHost[] {
 }
 
 /** Listens on the node's loopback, which its daemon asks because `lab up` has given the node an empty resolv.conf. */
-async function startResolver({ name, netns }: VerifiedHost, hosts: readonly NamedHost[]): Promise<Disposable> {
-  const data = (socket: Bun.udp.Socket<"buffer">, message: Buffer, port: number, client: string) => {
-    const answer = answerTo(message, hosts)
-    if (answer) trySend(socket, answer, client, port)
-  }
-  try {
-    const options = { hostname: "127.0.0.1", port: DNS_PORT, socket: { data, error: () => {} } }
-    const resolver = await withNamespace(netns, () => Bun.udpSocket(options))
-    return { [Symbol.dispose]: () => resolver.close() }
-  } catch (cause) {
-    throw new OvlError("probe_failed", `cannot listen on UDP port ${DNS_PORT} in ${name}: ${String(cause)}`, { cause })
-  }
+function startResolver({ name, netns }: VerifiedHost, hosts: readonly NamedHost[]): Promise<Disposable> {
+  return answerByUdp({ netns, name, address: "127.0.0.1", port: DNS_PORT }, (message) => answerTo(message, hosts))
 }
 
 function answerTo(message: Uint8Array, hosts: readonly NamedHost[]): Uint8Array | null {

@@ -134,23 +134,31 @@ const ICMP_ERRORS = ["ECONNREFUSED", "ENETUNREACH", "EHOSTUNREACH", "EACCES"] as
  * Replies to every datagram with `<name> <source address> <datagram>`. `address` is also the source of the replies: on
  * a host with several addresses, pass the one that is tested. Errors: probe_failed.
  */
-export async function startResponder(
+export function startResponder(
   netns: string,
   name: string,
   address = "0.0.0.0",
   port = ECHO_PORT,
 ): Promise<Disposable> {
-  const answer = (socket: Socket, question: Buffer, from: number, source: string) =>
-    trySend(socket, `${name} ${source} ${question.toString()}`, source, from)
+  return answerByUdp({ netns, name, address, port }, (question, source) => `${name} ${source} ${question.toString()}`)
+}
+
+/** Replies to every datagram with the result of `answerTo`, unless that is null. Errors: probe_failed. */
+export async function answerByUdp(
+  { netns, name, address, port }: Omit<TestListener, "protocol">,
+  answerTo: (question: Buffer, source: string) => string | Uint8Array | null,
+): Promise<Disposable> {
+  const data = (socket: Socket, question: Buffer, sourcePort: number, source: string) => {
+    const answer = answerTo(question, source)
+    if (answer) trySend(socket, answer, source, sourcePort)
+  }
   // ICMP errors from closed sockets of earlier requests are ignored.
-  const socket = { data: answer, error: () => {} }
+  const socket = { data, error: () => {} }
   try {
     const responder = await withNamespace(netns, () => Bun.udpSocket({ hostname: address, port, socket }))
     return { [Symbol.dispose]: () => responder.close() }
-  } catch (error) {
-    throw new OvlError("probe_failed", `cannot listen on UDP port ${port} in ${name}: ${String(error)}`, {
-      cause: error,
-    })
+  } catch (cause) {
+    throw new OvlError("probe_failed", `cannot listen on UDP port ${port} in ${name}: ${String(cause)}`, { cause })
   }
 }
 
@@ -253,7 +261,7 @@ function wildcardOf(address: string): string {
  * Sends a datagram and ignores errors. After an ICMP error for an earlier datagram, the next send fails with that error
  * without sending anything: so it is repeated.
  */
-export function trySend(socket: Socket, data: string | Uint8Array, address: string, port: number): void {
+function trySend(socket: Socket, data: string | Uint8Array, address: string, port: number): void {
   for (let attempt = 0; attempt < SEND_ATTEMPTS; attempt++) {
     try {
       socket.send(data, port, address)
