@@ -162,18 +162,30 @@ function holdsWhatOthersGet(found: ObservedPart<"service">, { services = [], wor
 }
 
 function serviceWords(spec: ServiceSpec): string[] {
-  const { ports: port, select, check, intervalMs, publish } = spec
-  const further = {
-    "check-host": spec.checkHost,
-    "check-port": spec.checkPort,
-    "check-timeout": spec.checkTimeoutMs === undefined ? undefined : `${spec.checkTimeoutMs}ms`,
-    "check-failures": spec.checkFailures,
-    affinity: spec.affinity,
-    prefer: spec.prefer,
-    "publish-from": spec.publishFrom,
-  }
-  const options = { port, select, check, interval: `${intervalMs}ms`, vip: vipsOf(spec), publish, ...further }
-  return Object.entries(options).flatMap(([name, values = []]) =>
-    [values].flat().flatMap((each) => [`--${name}`, `${each}`]),
+  return optionWords({
+    "--port": spec.ports,
+    "--select": spec.select,
+    "--check": spec.check,
+    "--interval": inMs(spec.intervalMs),
+    "--vip": vipsOf(spec),
+    "--publish": spec.publish,
+    "--check-host": spec.checkHost,
+    "--check-port": spec.checkPort,
+    "--check-timeout": inMs(spec.checkTimeoutMs),
+    "--check-failures": spec.checkFailures,
+    "--affinity": spec.affinity,
+    "--prefer": spec.prefer,
+    "--publish-from": spec.publishFrom,
+  })
+}
+
+/** Returns each option once for each of its values. An option without a value is left out. */
+export function optionWords(options: Record<string, unknown>): string[] {
+  return Object.entries(options).flatMap(([option, values]) =>
+    [values ?? []].flat().flatMap((each) => [option, `${each}`]),
   )
+}
+
+export function inMs(duration: number | undefined): string | null {
+  return duration === undefined ? null : `${duration}ms`
 }

@@ -2,6 +2,7 @@
  * Steps that change the cluster of a lab: start and remove nodes, networks and workloads. Each corresponds to one `ovl`
  * command, which `--dry-run` prints.
  */
+import { optionWords, inMs } from "./parts.ts"
 import { HOLD_SCRIPT } from "../../model/workloads/lab-start.ts"
 import { withoutControls } from "../../base/excerpt.ts"
 import { shellWord } from "../../base/shell-word.ts"
@@ -163,41 +164,48 @@ function objectWords(step: Extract<ClusterStep, { do: `${"tenant" | "network"}-$
 }
 
 function quotaWords({ name, maxNetworks, maxEndpoints }: LabTenant, isUpdate: boolean): string[] {
-  const quotas = Object.entries({ "--max-networks": maxNetworks, "--max-endpoints": maxEndpoints })
-  return [name, ...quotas.flatMap(([option, max]) => (max === null && !isUpdate ? [] : [option, `${max ?? "none"}`]))]
+  const unlimited = isUpdate ? "none" : null
+  return [
+    name,
+    ...optionWords({ "--max-networks": maxNetworks ?? unlimited, "--max-endpoints": maxEndpoints ?? unlimited }),
+  ]
 }
 
 function networkWords(spec: NetworkSpec): string[] {
-  const words = [spec.name]
-  for (const { subnet, gateway } of spec.subnets ?? [])
-    words.push("--subnet", subnet, ...(gateway === undefined ? [] : ["--gateway", gateway]))
-  if (spec.noGateway) words.push("--gateway", "none")
-  for (const router of spec.routers ?? []) words.push("--router", router)
-  if (spec.ipRange !== undefined) words.push("--ip-range", spec.ipRange)
-  if (spec.vni !== undefined) words.push("--vni", String(spec.vni))
-  if (spec.mtu !== undefined) words.push("--mtu", String(spec.mtu))
-  words.push(...settingWords({ ...spec, secure: spec.secure || undefined }))
-  for (const [key, value] of Object.entries(spec.labels ?? {})) words.push("--label", `${key}=${value}`)
-  return words
+  return [
+    spec.name,
+    ...(spec.subnets ?? []).flatMap(({ subnet, gateway }) => optionWords({ "--subnet": subnet, "--gateway": gateway })),
+    ...(spec.noGateway ? ["--gateway", "none"] : []),
+    ...optionWords({ "--router": spec.routers, "--ip-range": spec.ipRange, "--vni": spec.vni, "--mtu": spec.mtu }),
+    ...settingWords({ ...spec, secure: spec.secure || undefined }),
+    ...optionWords({ "--label": pairsOf(spec.labels) }),
+  ]
 }
 
 function workloadWords(workload: LabWorkload): string[] {
-  const words = ["--network", workload.networks.join(","), "--name", workload.name]
-  if (workload.address !== null) words.push("--ip", workload.address)
-  if (workload.address6 !== null) words.push("--ip6", workload.address6)
-  if (workload.mac !== null) words.push("--mac", workload.mac)
-  if (workload.hostname !== null) words.push("--hostname", workload.hostname)
-  for (const [key, value] of Object.entries(workload.labels ?? {})) words.push("--label", `${key}=${value}`)
-  for (const pair of workload.env) words.push("-e", pair)
-  for (const port of workload.publish) words.push("-p", port)
-  for (const source of workload.publishFrom ?? []) words.push("--publish-from", source)
-  for (const route of routesAtStart(workload)) words.push("--route", route)
-  for (const [key, value] of Object.entries(workload.sysctls ?? {})) words.push("--sysctl", `${key}=${value}`)
-  if (workload.restart) words.push("--restart", workload.restart)
-  if (workload.stopSignal) words.push("--stop-signal", workload.stopSignal)
-  if (workload.stopTimeoutMs !== undefined) words.push("--stop-timeout", `${workload.stopTimeoutMs}ms`)
+  const words = optionWords({
+    "--network": workload.networks.join(","),
+    "--name": workload.name,
+    "--ip": workload.address,
+    "--ip6": workload.address6,
+    "--mac": workload.mac,
+    "--hostname": workload.hostname,
+    "--label": pairsOf(workload.labels),
+    "-e": workload.env,
+    "-p": workload.publish,
+    "--publish-from": workload.publishFrom,
+    "--route": routesAtStart(workload),
+    "--sysctl": pairsOf(workload.sysctls),
+    "--restart": workload.restart,
+    "--stop-signal": workload.stopSignal,
+    "--stop-timeout": inMs(workload.stopTimeoutMs),
+  })
   const command = processOf(workload)
   return command.length === 0 ? words : [...words, "--", ...command]
+}
+
+function pairsOf(values: Readonly<Record<string, string>> = {}): string[] {
+  return Object.entries(values).map(([key, value]) => `${key}=${value}`)
 }
 
 /** Returns the routes to pass as `--route`. The daemon itself adds the route through a network's router. */
