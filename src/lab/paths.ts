@@ -23,7 +23,7 @@
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { OvlError, tryOr } from "../base/errors.ts"
+import { OvlError, tryOr, messageOf } from "../base/errors.ts"
 import { type UsedAddresses, usedAddressesSchema } from "./cluster/addresses.ts"
 import { SWITCH_NAME } from "./faults/fault.ts"
 import { type LabState, labStateSchema } from "./saved-state.ts"
@@ -187,8 +187,7 @@ function createDirectory(path: string): string | undefined {
   try {
     return mkdirSync(path, { recursive: true, mode: 0o700 })
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error)
-    throw new OvlError("lab_directory_failed", `cannot create ${path}: ${why}`, {
+    throw new OvlError("lab_directory_failed", `cannot create ${path}: ${messageOf(error)}`, {
       hint: isErrno(error, "ENOSPC", "EDQUOT")
         ? "a lab needs free space in /run and /var/lib"
         : "a lab of root must be able to write to /run and /var/lib",

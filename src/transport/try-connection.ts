@@ -8,10 +8,10 @@ const CONNECT_TIMEOUT_MS = 5_000
 export type ConnectionAttempt = { address: string; source?: string; failure?: string }
 
 /** Connects to `HOST:PORT`, and closes the connection at once. */
-export function tryConnection(address: string): Promise<ConnectionAttempt> {
+export function tryConnection(address: string, timeoutMs = CONNECT_TIMEOUT_MS): Promise<ConnectionAttempt> {
   return new Promise((resolve) => {
     const socket = connect(parseAddress(address))
-    const timer = setTimeout(() => end({ failure: "no answer" }), CONNECT_TIMEOUT_MS)
+    const timer = setTimeout(() => end({ failure: "no answer" }), timeoutMs)
     const end = (result: Omit<ConnectionAttempt, "address">) => {
       clearTimeout(timer)
       socket.destroy()

@@ -1,4 +1,5 @@
 /** Finds out whether a data directory has the last copy of a cluster, for the commands that delete that directory. */
+import { withTimeout } from "../../linux/runtime/system-clock.ts"
 import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { DATA_FILES } from "../../agent/host/data-files.ts"
@@ -69,10 +70,8 @@ async function lastContents({ runDir, dataDir }: Directories): Promise<ClusterCo
   if (!identity) throw new Error("it has a store without an identity")
   if (identity.role !== "server" || identity.store || identity.supersededBy) return null
   if (runningDaemon(runDir) !== null) {
-    const silence = Promise.withResolvers<never>()
-    const timer = setTimeout(() => silence.reject(new Error("the daemon does not answer")), ANSWER_TIMEOUT_MS)
     const answer = askDaemon(createClient({ socket: socketPath(runDir) }), identity)
-    const contents = await Promise.race([answer, silence.promise]).finally(() => clearTimeout(timer))
+    const contents = await withTimeout(answer, ANSWER_TIMEOUT_MS, () => new Error("the daemon does not answer"))
     if (contents !== "other node") return contents
   }
   const stored = await importStore(runDir, dataDir, () => import("../../daemon/recovery/stored-contents.ts"))

@@ -3,6 +3,7 @@
  * it is complete. `bootstrap` then finds a cluster without a node's identity and continues as its server. An
  * interrupted restore is started again from the beginning.
  */
+import { tryConnection } from "../../transport/try-connection.ts"
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { lifetimeOf } from "../../agent/host/data-files.ts"
@@ -12,7 +13,7 @@ import { sortedBy } from "../../base/sort.ts"
 import { recordBackup } from "../../cluster/backups/last-backup.ts"
 import type { Secret } from "../../backup/keys.ts"
 import { backupProblems } from "../../backup/usability.ts"
-import { type Clock, waitAtMost } from "../../base/clock.ts"
+import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
@@ -24,7 +25,6 @@ import { openEmbeddedStore } from "../../store/open.ts"
 import type { Replication } from "../../store/replication.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
-import { parseAddress } from "../../transport/address.ts"
 import { type EndedAccess, nodesToRemove, requireChoice, reviewRestoredAccess } from "./restored-access.ts"
 import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
@@ -212,14 +212,11 @@ const CONNECT_TIMEOUT_MS = 1_000
  * Refuses a restore while a server of the cluster runs: clients could follow either of the two clusters. Errors:
  * `cluster_running` (conflict).
  */
-async function requireNoServerRuns(
-  servers: readonly NodeRecord[],
-  { address, clock }: { address: string; clock: Clock },
-): Promise<void> {
+async function requireNoServerRuns(servers: readonly NodeRecord[], { address }: { address: string }): Promise<void> {
   // Skip this host's own address, where no ovl server listens yet.
   const others = servers.filter((server) => server.peerAddress !== null && server.address !== address)
-  const answers = await Promise.all(others.map((server) => accepts(server.peerAddress!, clock)))
-  const running = others.find((_, index) => answers[index])
+  const answers = await Promise.all(others.map((server) => tryConnection(server.peerAddress!, CONNECT_TIMEOUT_MS)))
+  const running = others.find((_, index) => !answers[index]!.failure)
   if (!running) return
   throw new OvlError(
     "cluster_running",
@@ -228,22 +225,4 @@ async function requireNoServerRuns(
       hint: `to keep that server's data, run \`ovl raft recover\` on it, then join this host; to restore the backup, stop that server's daemon first`,
     },
   )
-}
-
-async function accepts(peerAddress: string, clock: Clock): Promise<boolean> {
-  const { host: hostname, port } = parseAddress(peerAddress)
-  const { promise, resolve } = Promise.withResolvers<boolean>()
-  Bun.connect({
-    hostname,
-    port,
-    socket: {
-      open: (socket) => {
-        resolve(true)
-        socket.terminate()
-      },
-      data: () => {},
-      connectError: () => resolve(false),
-    },
-  }).catch(() => resolve(false))
-  return (await waitAtMost(clock, CONNECT_TIMEOUT_MS, promise)) ?? false
 }

@@ -26,7 +26,7 @@ export const EGRESS_BRIDGE_ADDRESS = "172.18.0.1/16"
 export const CREATED = "1970-01-01T00:00:00Z"
 
 export function idOf(kind: string, name: string): string {
-  return new Bun.CryptoHasher("sha256").update(`${kind} ${name}`).digest("hex")
+  return Bun.SHA256.hash(`${kind} ${name}`, "hex")
 }
 
 /**

@@ -87,7 +87,7 @@ export class LabBridges {
   get networksByWorkload(): NetworksByWorkload {
     const networks = new Map<string, string[]>()
     for (const { network, ports } of this.overlays)
-      for (const { end } of ports) if (end) networks.set(end, [...(networks.get(end) ?? []), network])
+      for (const { end } of ports) if (end) networks.getOrInsert(end, []).push(network)
     return networks
   }
 

@@ -2,7 +2,7 @@
 import { unreachable } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
-import { close } from "../../linux/libc.ts"
+import { closeAfter } from "../../linux/libc.ts"
 import { createPinnedNamespace, deleteNamespace, isNamespace, openNamespace } from "../../linux/namespaces.ts"
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { addr, link, neigh, type NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
@@ -111,13 +111,10 @@ function addCable(paths: LabPaths, underlay: NetlinkSocket, step: CableStep): vo
   if (link.indexOf(underlay, port) !== null) link.del(underlay, port)
   using own = openHostNetlink(paths, host)
   if (link.indexOf(own, device) !== null) link.del(own, device)
-  const namespace = openNamespace(paths.namespaceFile(host, "net"))
-  try {
+  closeAfter(openNamespace(paths.namespaceFile(host, "net")), (namespace) => {
     const peer = { name: device, index: deviceIndex, namespace, mtu }
     link.add(underlay, { kind: "veth", name: port, index, mtu, peer })
-  } finally {
-    close(namespace)
-  }
+  })
 }
 
 /** Limits the rate of an interface with a tbf qdisc. Errors: lab_rate_refused. */

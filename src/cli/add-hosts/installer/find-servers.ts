@@ -12,7 +12,7 @@ import { type ConnectionAttempt, tryConnection } from "../../../transport/try-co
 export async function findServers(runDir: string, { advertised, others }: Requests["findServers"]): Promise<JoinRoute> {
   const attempts: ConnectionAttempt[] = []
   for (const addresses of [advertised, others]) {
-    attempts.push(...(await Promise.all(addresses.map(tryConnection))))
+    attempts.push(...(await Promise.all(addresses.map((each) => tryConnection(each)))))
     const reached = attempts.filter(({ source }) => source).slice(0, JOIN_SERVERS_MAX)
     const source = reached[0]?.source
     if (source === undefined) continue

@@ -235,9 +235,7 @@ async function checkReachability(
 function checkSharedAddresses(recording: Recording, findings: Findings): void {
   const answers = new Map<string, Map<string, string>>()
   for (const { from, to, answer } of recording.exchanges) {
-    const byNetwork = answers.get(to.ip) ?? new Map<string, string>()
-    byNetwork.set(from.network.name, answer?.name ?? "none")
-    answers.set(to.ip, byNetwork)
+    answers.getOrInsert(to.ip, new Map()).set(from.network.name, answer?.name ?? "none")
   }
   for (const [address, byNetwork] of answers) {
     if (byNetwork.size < 2) continue
