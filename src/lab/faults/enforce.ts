@@ -1,4 +1,5 @@
 /** Makes the kernel match a list of faults, and tells which of them are in force. */
+import { flushNeighbours } from "../underlay/apply.ts"
 import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { PEER_PORT } from "../../base/limits.ts"
@@ -7,7 +8,7 @@ import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { selfCommand } from "../../linux/process/self-command.ts"
 import { isUnplugged, UNPLUGGED_GROUP } from "../../model/kernel/dataplane.ts"
-import { link, neigh, NetlinkSocket } from "../../netlink/index.ts"
+import { link, NetlinkSocket } from "../../netlink/index.ts"
 import { lockFaults } from "../lock.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { type Bridge, LabBridges } from "./bridges.ts"
@@ -210,10 +211,7 @@ function setCarriers(bridge: Bridge, faults: readonly Fault[]): boolean {
  */
 function forgetUnresolvedNeighbours(netns: string): void {
   using socket = NetlinkSocket.open({ namespace: netns })
-  const batch = socket.batch()
-  for (const row of neigh.list(socket)) if (["incomplete", "failed"].includes(row.state)) neigh.del(batch, row)
-  // Errors for entries that expired in the meantime are ignored.
-  batch.send()
+  flushNeighbours(socket, ({ state }) => state === "incomplete" || state === "failed")
 }
 
 /** Compares each fault with the kernel. */

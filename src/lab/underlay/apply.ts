@@ -76,9 +76,11 @@ function addBridge(socket: NetlinkSocket, name: string, index: number): void {
   link.set(socket, name, { up: true })
 }
 
-function flushNeighbours(socket: NetlinkSocket): void {
+/** Deletes the learnt neighbour entries, or those of them that `isMeant` chooses. */
+export function flushNeighbours(socket: NetlinkSocket, isMeant = (_row: neigh.Neighbour) => true): void {
   const batch = socket.batch()
-  for (const row of neigh.list(socket)) if (row.state !== "permanent" && row.state !== "noarp") neigh.del(batch, row)
+  for (const row of neigh.list(socket))
+    if (row.state !== "permanent" && row.state !== "noarp" && isMeant(row)) neigh.del(batch, row)
   // Errors for entries that expired in the meantime are ignored.
   batch.send()
 }

@@ -2,12 +2,13 @@
  * Every workload sends one request to every other workload of its network, with empty neighbour caches, while all
  * frames at the workloads and on the underlay are captured. The checks evaluate the replies and the captured frames.
  */
+import { flushNeighbours } from "../../underlay/apply.ts"
 import { VXLAN_PORT } from "../../../base/limits.ts"
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
 import { PROBE_VNI } from "../../../model/diagnostics/probe-packet.ts"
 import { isTransitMac } from "../../../model/services/transit.ts"
-import { link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
+import { link, NetlinkSocket } from "../../../netlink/index.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { type ArpMessage, isGroupMac, parseArp, parseFrame, parseVxlan, type VxlanFrame } from "../frames.ts"
@@ -165,13 +166,7 @@ async function withFullSize(recording: Recording): Promise<Recording> {
 function forgetNeighbours(workload: VerifiedWorkload): void {
   using socket = NetlinkSocket.open({ namespace: workload.netns })
   const index = link.indexOf(socket, workload.endpoint.ifname)
-  if (index === null) return
-  const batch = socket.batch()
-  for (const row of neigh.list(socket, { index })) {
-    if (row.state !== "permanent" && row.state !== "noarp") neigh.del(batch, { index, ip: row.ip })
-  }
-  // Errors for entries that expired in the meantime are ignored.
-  batch.send()
+  flushNeighbours(socket, (row) => row.index === index)
 }
 
 async function exchange(
