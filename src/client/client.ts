@@ -88,7 +88,7 @@ export class Client {
    * `force`, which removes the network's endpoints too.
    */
   remove(plural: Plural, reference: string, query: Query = {}): Promise<Problem[] | undefined> {
-    return this.#deleteWithWarnings(`/api/v1/${plural}/${encode(reference)}${queryText(query)}`)
+    return this.#delete(`/api/v1/${plural}/${encode(reference)}${queryText(query)}`)
   }
 
   /** Creates an interface in an existing namespace of the daemon's node. */
@@ -97,7 +97,7 @@ export class Client {
   }
 
   detach(reference: string): Promise<Problem[] | undefined> {
-    return this.#deleteWithWarnings(`/api/v1/endpoints/${encode(reference)}`)
+    return this.#delete(`/api/v1/endpoints/${encode(reference)}`)
   }
 
   /** Frees an endpoint of a failed node by taking it away from that node. */
@@ -224,7 +224,7 @@ export class Client {
 
   /** Removes a server from the cluster, with its vote and its endpoints. Resolves with warnings, if there are any. */
   removeServer(reference: string): Promise<Problem[] | undefined> {
-    return this.#deleteWithWarnings(`/api/v1/raft/servers/${encode(reference)}`)
+    return this.#delete(`/api/v1/raft/servers/${encode(reference)}`)
   }
 
   /**
@@ -345,7 +345,7 @@ export class Client {
   }
 
   removeWorkload(name: string, { node, force }: OnNode & { force?: boolean } = {}): Promise<void> {
-    return this.#delete(`/api/v1/workloads/${encode(name)}${queryText({ node, force })}`)
+    return this.#done({ method: "DELETE", target: `/api/v1/workloads/${encode(name)}${queryText({ node, force })}` })
   }
 
   /** The namespaces and settings with which a process enters the workload. */
@@ -423,11 +423,7 @@ export class Client {
     return new TextDecoder().decode(await readBody(this.#address, await request(this.#address, question)))
   }
 
-  #delete(target: string): Promise<void> {
-    return this.#done({ method: "DELETE", target })
-  }
-
-  #deleteWithWarnings(target: string): Promise<Problem[] | undefined> {
+  #delete(target: string): Promise<Problem[] | undefined> {
     return this.#withWarnings({ method: "DELETE", target })
   }
 

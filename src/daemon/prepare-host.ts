@@ -52,12 +52,15 @@ export async function prepareHost({ options, components, stop }: Startup) {
   if (options.restore) (await import("./restore/restore-backup.ts")).requireEmptyDataDir(dataDir)
   const known = loadIdentity(dataDir)
   const isServer = known ? known.role === "server" : options.mode === "serve" || options.server
-  await checkListenAddresses([
+  const listenAddresses = [
     ...(isServer ? [{ option: "--bind", ...bind } as const] : []),
     ...(http ? [{ option: "--http", host: http.hostname, port: http.port } as const] : []),
     ...(https ? [{ option: "--https", host: https.hostname, port: https.port } as const] : []),
     ...(dns ? [{ option: "--dns", host: dns.hostname, port: dns.port } as const] : []),
-  ])
+  ]
+  // The ports are checked before anything is created: a start that fails because of a port must leave neither a new
+  // cluster nor a new node behind.
+  for (const each of listenAddresses) await checkPort(each)
   const isLabHost = existsSync(HOST_MARKER_FILE)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir), setsDefaultSysctls: isLabHost })
   components.add({ kernelSockets: kernel })
@@ -92,15 +95,6 @@ export interface ListenAddress {
 }
 
 /**
- * Checks that the daemon's ports are free before anything is created: a start that fails because of a port must leave
- * neither a new cluster nor a new node behind. Errors: port_in_use (conflict), address_not_local (invalid),
- * port_unusable.
- */
-async function checkListenAddresses(wanted: readonly ListenAddress[]): Promise<void> {
-  for (const each of wanted) await checkPort(each)
-}
-
-/**
  * Turns the bind address `0.0.0.0` into `::`, so that it covers both address families. A node with an IPv4 `vtep` keeps
  * `0.0.0.0` if the kernel lacks IPv6, or if another program has the port on IPv6.
  */
@@ -113,6 +107,7 @@ export async function inBothFamilies(bind: HostPort, vtep: string, log: Log): Pr
   return bind
 }
 
+/** Checks that a port is free. Errors: port_in_use (conflict), address_not_local (invalid), port_unusable. */
 export async function checkPort({ option, host, port }: ListenAddress): Promise<void> {
   const server = createServer()
   try {
