@@ -2,6 +2,7 @@
 import { cpSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
+import { releasedProgram } from "../compat/released.ts"
 import type { TestNode } from "../support/cluster.ts"
 import type { Row, Scene } from "./hint.ts"
 import { type Hosts, isHealthy, isInCluster, lacksHint, printedBy, run, startHint, statusHint } from "./hosts.ts"
@@ -138,6 +139,10 @@ export const NODE_ROWS: Row<Hosts>[] = [
       const { s1, c1 } = await withFailedClient(hosts)
       s1.ovl("authority rotate --without c1")
       s1.ovl("node rm c1")
+      // Only a node of the last release prints this refusal. A later one joins again as a new node.
+      const released = releasedProgram("0.6.0")
+      if ("missing" in released) throw new Error(released.missing)
+      c1.program = [released.path]
       const words = ["join", s1.address, "--token", s1.ovl("token create")]
       return { printed: await startHint(c1, words, this.text), ...joinAgain(c1, s1) }
     },
