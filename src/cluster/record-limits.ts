@@ -12,8 +12,8 @@ export const countKey = (plural: Plural): string => `ovl/counts/${plural}`
  */
 export function changeCount(store: Records, plural: Plural, change: number) {
   const key = countKey(plural)
-  const { value = 0, modRevision } = readVersioned<number>(store, key)
-  return { value: value + change, compare: { key, modRevision }, operation: put(key, value + change) }
+  const { value = 0, unchanged } = readVersioned<number>(store, key)
+  return { value: value + change, compare: unchanged, operation: put(key, value + change) }
 }
 
 export function recordExists(kind: string, name: string): OvlError {

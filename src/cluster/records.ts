@@ -34,12 +34,24 @@ export function read<T>(store: Records, key: string): T | undefined {
   return entry && decode<T>(entry)
 }
 
-/**
- * A record and the revision to compare in a transaction that depends on it. `modRevision` 0: the record does not exist.
- */
-export function readVersioned<T>(store: Records, key: string): { value: T | undefined; modRevision: number } {
+/** The comparison that lets a transaction commit only while a key is as it was read. `modRevision` 0: it is absent. */
+export interface Unchanged {
+  key: string
+  modRevision: number
+}
+
+export function unchangedKey(store: Records, key: string): Unchanged {
+  return { key, modRevision: store.get(key)?.modRevision ?? 0 }
+}
+
+export function unchangedRecord(store: Records, plural: Plural, id: string): Unchanged {
+  return unchangedKey(store, recordKey(plural, id))
+}
+
+/** Reads a record, together with the comparison for a transaction that depends on it. */
+export function readVersioned<T>(store: Records, key: string): { value: T | undefined; unchanged: Unchanged } {
   const entry = store.get(key)
-  return { value: entry && decode<T>(entry), modRevision: entry?.modRevision ?? 0 }
+  return { value: entry && decode<T>(entry), unchanged: { key, modRevision: entry?.modRevision ?? 0 } }
 }
 
 export function put(key: string, value: unknown): Operation {
@@ -69,7 +81,7 @@ export function readRecord<P extends Plural>(store: Records, plural: P, id: stri
   return read(store, recordKey(plural, id))
 }
 
-/** Reads a record by id, together with the revision to compare. `modRevision` is 0 if the record does not exist. */
+/** Reads a record by id, together with the comparison for a transaction that depends on it. */
 export function versionedRecord<P extends Plural>(store: Records, plural: P, id: string) {
   return readVersioned<RecordOf<P>>(store, recordKey(plural, id))
 }

@@ -14,9 +14,9 @@ const open = () => {
 }
 
 const increment = (store: ReturnType<typeof open>["store"], seen: number[]) => () => {
-  const { value = 0, modRevision } = readVersioned<number>(store, "ovl/n")
+  const { value = 0, unchanged } = readVersioned<number>(store, "ovl/n")
   seen.push(value)
-  return { compare: [{ key: "ovl/n", modRevision }], operations: [put("ovl/n", value + 1)], result: value + 1 }
+  return { compare: [unchanged], operations: [put("ovl/n", value + 1)], result: value + 1 }
 }
 
 describe("optimistic transactions", () => {

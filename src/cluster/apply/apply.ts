@@ -15,7 +15,7 @@ import type { ClusterContext } from "../context.ts"
 import { Draft } from "../draft.ts"
 import { removeReservations } from "../endpoints/reservations.ts"
 import { changeCount } from "../record-limits.ts"
-import { deleteRecord, readVersioned } from "../records.ts"
+import { deleteRecord, unchangedKey } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { HeldByService } from "../services/holders.ts"
 import { serviceRemoval } from "../services/services.ts"
@@ -112,10 +112,7 @@ async function decide(
 ): Promise<Decision<{ steps: Step[]; operations: Operation[]; problems: Problem[] }>> {
   const { store } = context
   const draft = new Draft(store)
-  const cursor = {
-    key: keys.NETWORKS_CURSOR_KEY,
-    modRevision: readVersioned(store, keys.NETWORKS_CURSOR_KEY).modRevision,
-  }
+  const cursor = unchangedKey(store, keys.NETWORKS_CURSOR_KEY)
   const counts = PART_PLURALS.map((plural) => changeCount(store, plural, 0).compare)
   draft.add({ compare: [cursor, ...counts], operations: [] })
   const steps: Step[] = []

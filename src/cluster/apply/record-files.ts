@@ -3,7 +3,7 @@ import { entryOfNetwork, entryOfService } from "../../model/file/entries.ts"
 import { givenSettings } from "../../model/file/kept-settings.ts"
 import type { Applied } from "../../model/file/origin.ts"
 import type { Step } from "../../model/file/plan.ts"
-import { type RecordOf, recordKey } from "../../model/resources.ts"
+import type { RecordOf } from "../../model/resources.ts"
 import type { Transaction } from "../../store/store.ts"
 import type { Draft } from "../draft.ts"
 import { put, versionedRecord } from "../records.ts"
@@ -20,7 +20,7 @@ export function changeOfFiles(
   now: string,
 ): Transaction {
   const { kind, newOrigin, otherFiles, isOwn } = step
-  const { value, modRevision } = versionedRecord(draft, `${kind}s`, id)
+  const { value, unchanged } = versionedRecord(draft, `${kind}s`, id)
   const changed = {
     ...value,
     ...(otherFiles && { otherFiles: nonEmpty(otherFiles) }),
@@ -28,8 +28,7 @@ export function changeOfFiles(
     ...((isOwn || newOrigin) && { applied: appliedTo(value!, step, path) }),
   }
   if (Bun.deepEquals(changed, value)) return { operations: [] }
-  const key = recordKey(`${kind}s`, id)
-  return { compare: [{ key, modRevision }], operations: [put(key, changed)] }
+  return { compare: [unchanged], operations: [put(unchanged.key, changed)] }
 }
 
 function appliedTo(record: RecordOf<`${Step["kind"]}s`>, step: Step, path: string | undefined): Applied | undefined {

@@ -6,7 +6,6 @@ import { OvlError } from "../../base/errors.ts"
 import { ROTATION_ID } from "../../model/nodes/authority.ts"
 import { nodeKeyKey } from "../../model/store/keys.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
-import { recordKey } from "../../model/resources.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
@@ -73,13 +72,10 @@ export async function reportKey(context: ClusterContext, params: Params<"reportK
 }
 
 function decideKey(store: Store, { nodeId, key, round }: Params<"reportKey">): Decision<null> {
-  const { node, modRevision } = versionedNodeInCluster(store, nodeId)
-  const { value: rotation, modRevision: ofRotation } = versionedRecord(store, "rotations", ROTATION_ID)
+  const { node, unchanged } = versionedNodeInCluster(store, nodeId)
+  const { value: rotation, unchanged: sameRotation } = versionedRecord(store, "rotations", ROTATION_ID)
   const write = (confirmed: string | null): Decision<null> => ({
-    compare: [
-      { key: recordKey("nodes", nodeId), modRevision },
-      { key: recordKey("rotations", ROTATION_ID), modRevision: ofRotation },
-    ],
+    compare: [unchanged, sameRotation],
     operations: [writeNodeKey(store, node, key, confirmed)],
     result: null,
   })

@@ -75,7 +75,7 @@ function decideStart(
 ): Decision<Answer<"rotateAuthority">> {
   const { store, clock, random } = context
   const { staying, leaving } = divideNodes(context, without)
-  const { value: running, modRevision } = versionedRecord(store, "rotations", ROTATION_ID)
+  const { value: running, unchanged } = versionedRecord(store, "rotations", ROTATION_ID)
   if (running && leaving.every((node) => isLeftOut(store, node)))
     return { ...NO_CHANGE, result: { tokens: 0, from: running.from } }
   const absent = running ? [] : staying.filter((node) => silent.has(node.id) || recordedKey(store, node) === null)
@@ -96,7 +96,7 @@ function decideStart(
     { op: "deletePrefix", prefix: recordsPrefix("tokens") },
   ]
   return {
-    compare: [{ key: ROTATION_KEY, modRevision }],
+    compare: [unchanged],
     operations,
     result: { tokens: validTokens(store, clock.now()).length, from: rotation.from },
   }
@@ -146,10 +146,10 @@ export async function advanceRotation(context: ClusterContext): Promise<void> {
 }
 
 async function decideNextStep({ store, random }: ClusterContext): Promise<Decision<RotationRecord["step"] | null>> {
-  const { value: rotation, modRevision } = versionedRecord(store, "rotations", ROTATION_ID)
+  const { value: rotation, unchanged } = versionedRecord(store, "rotations", ROTATION_ID)
   if (!rotation || waitingNodes(store, rotation).length > 0) return NO_CHANGE
   const decided = (...operations: Operation[]) => ({
-    compare: [{ key: ROTATION_KEY, modRevision }],
+    compare: [unchanged],
     operations,
     result: rotation.step,
   })

@@ -25,7 +25,16 @@ import type { ReservationRecord } from "../../model/endpoints/reservation.ts"
 import { isRouter, routeByItself } from "../../model/routing/router-routes.ts"
 import { hostPortsOf } from "../../model/wireguard/client-namespace.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { decode, entriesWithPrefix, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
+import {
+  decode,
+  entriesWithPrefix,
+  put,
+  readRecord,
+  readVersioned,
+  recordByIndex,
+  type Unchanged,
+  writeRecord,
+} from "../records.ts"
 import { checkRouterClaim } from "../routing/router-claims.ts"
 import { heldBy } from "../services/holders.ts"
 import { checkFreeOnNode } from "../services/published-ports.ts"
@@ -74,7 +83,7 @@ interface NetworkAllocation {
   network: NetworkRecord
   pools: AddressPool[]
   cursor: NetworkCursor
-  cursorRevision: number
+  sameCursor: Unchanged
   stocks: StockCheck
   /** Ids of new endpoints, by address. */
   addresses: Map<string, string>
@@ -93,7 +102,7 @@ export class EndpointCreation {
   readonly #compare: Compare[] = []
   readonly #operations: Operation[] = []
   readonly #allocations = new Map<string, NetworkAllocation>()
-  readonly #names = new Map<string, { record: WorkloadName; modRevision: number; created: EndpointRecord[] }>()
+  readonly #names = new Map<string, { record: WorkloadName; unchanged: Unchanged; created: EndpointRecord[] }>()
   readonly #nodes = new Set<string>()
 
   /**
@@ -108,10 +117,10 @@ export class EndpointCreation {
   }
 
   /** Reads a key like `readVersioned`, but as the earlier changes of the transaction leave it. */
-  #read<T>(key: string): { value: T | undefined; modRevision: number } {
+  #read<T>(key: string): { value: T | undefined; unchanged: Unchanged } {
     const written = this.#written.get(key)
     if (!written) return readVersioned<T>(this.#store, key)
-    return { value: written.op === "put" ? decode<T>(written) : undefined, modRevision: 0 }
+    return { value: written.op === "put" ? decode<T>(written) : undefined, unchanged: { key, modRevision: 0 } }
   }
 
   #reservationAt(networkId: string, address: string): ReservationRecord | undefined {
@@ -129,13 +138,12 @@ export class EndpointCreation {
     const completed = requests.map((request) => this.#withFormer(request))
     for (const request of completed) byId.set(request.id, this.#create(request, this.#chooseAddresses(request)))
     for (const { spec } of requests) this.#checkTunnel(spec)
-    for (const { network, cursor, cursorRevision } of this.#allocations.values()) {
-      const key = keys.addressCursorKey(network.id)
-      this.#compare.push({ key, modRevision: cursorRevision }, { key: recordKey("networks", network.id), exists: true })
-      this.#operations.push(put(key, cursor))
+    for (const { network, cursor, sameCursor } of this.#allocations.values()) {
+      this.#compare.push(sameCursor, { key: recordKey("networks", network.id), exists: true })
+      this.#operations.push(put(sameCursor.key, cursor))
     }
-    for (const [key, { record, modRevision }] of this.#names) {
-      this.#compare.push({ key, modRevision })
+    for (const [key, { record, unchanged }] of this.#names) {
+      this.#compare.push(unchanged)
       this.#operations.push(put(key, record))
     }
     return {
@@ -153,10 +161,10 @@ export class EndpointCreation {
     const known = this.#allocations.get(networkId)
     if (known) return known
     const network = readRecord(this.#store, "networks", networkId)
-    const { value: cursor, modRevision } = this.#read<NetworkCursor>(keys.addressCursorKey(networkId))
+    const { value: cursor, unchanged } = this.#read<NetworkCursor>(keys.addressCursorKey(networkId))
     if (!network || !cursor) throw notFound("network", networkId)
     const pools = addressPools(network)
-    const stored = { network, pools, cursor, cursorRevision: modRevision, stocks: new StockCheck(this.#store, network) }
+    const stored = { network, pools, cursor, sameCursor: unchanged, stocks: new StockCheck(this.#store, network) }
     const allocation = { ...stored, addresses: new Map(), macs: new Map() }
     this.#allocations.set(networkId, allocation)
     return allocation
@@ -313,9 +321,9 @@ export class EndpointCreation {
   /** Adds a comparison of the node's record, so that a node that leaves at the same moment gets no endpoint. */
   #compareNode(nodeId: string): void {
     if (this.#nodes.has(nodeId)) return
-    const { modRevision } = versionedNodeInCluster(this.#store, nodeId)
+    const { unchanged } = versionedNodeInCluster(this.#store, nodeId)
     this.#nodes.add(nodeId)
-    this.#compare.push({ key: recordKey("nodes", nodeId), modRevision })
+    this.#compare.push(unchanged)
   }
 
   #reserveMac(endpoint: EndpointRecord): void {
@@ -389,8 +397,8 @@ export class EndpointCreation {
   #nameReservation(key: string, nodeId: string) {
     const known = this.#names.get(key)
     if (known) return known
-    const { value, modRevision } = this.#read<WorkloadName>(key)
-    const reservation = { record: value ?? { nodeId, endpointIds: [] }, modRevision, created: [] }
+    const { value, unchanged } = this.#read<WorkloadName>(key)
+    const reservation = { record: value ?? { nodeId, endpointIds: [] }, unchanged, created: [] }
     this.#names.set(key, reservation)
     return reservation
   }

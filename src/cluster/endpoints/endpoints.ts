@@ -160,12 +160,12 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
   const compare: Compare[] = []
   const operations: Operation[] = []
   for (const [id, changes] of Map.groupBy(updates, (update) => update.id)) {
-    const { value: endpoint, modRevision } = versionedRecord(store, "endpoints", id)
+    const { value: endpoint, unchanged } = versionedRecord(store, "endpoints", id)
     if (!endpoint) throw notFound("endpoint", id)
     const changed = changes.reduce(applyUpdate, endpoint)
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
     checkRouterChange(store, endpoint, changed)
-    compare.push({ key: recordKey("endpoints", id), modRevision })
+    compare.push(unchanged)
     if (changed.mac !== endpoint.mac) compare.push(...claimMac(store, changed))
     operations.push(...writeRecord("endpoints", changed, endpoint))
     if (changed.ports === endpoint.ports) continue

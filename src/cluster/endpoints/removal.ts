@@ -75,18 +75,18 @@ export function removal(store: Records, endpoints: EndpointRecord[], removedNetw
 function releaseAddresses(store: Records, networkId: string, endpoints: EndpointRecord[], changes: Changes): void {
   const network = readRecord(store, "networks", networkId)
   const key = keys.addressCursorKey(networkId)
-  const { value, modRevision } = readVersioned<NetworkCursor>(store, key)
+  const { value, unchanged } = readVersioned<NetworkCursor>(store, key)
   assert(network && value, `network ${networkId} has endpoints but no record`)
   const cursor = releaseAll(network, value, endpoints.flatMap(addressesOf).map(bareIp))
-  changes.compare.push({ key, modRevision })
+  changes.compare.push(unchanged)
   changes.operations.push(put(key, cursor), ...rememberEndpoints(store, endpoints))
 }
 
 function releaseName(store: Records, key: string, endpoints: EndpointRecord[], changes: Changes): void {
-  const { value, modRevision } = readVersioned<WorkloadName>(store, key)
+  const { value, unchanged } = readVersioned<WorkloadName>(store, key)
   assert(value, `a workload has endpoints but no record ${key}`)
   const removed = new Set(endpoints.map((endpoint) => endpoint.id))
   const endpointIds = value.endpointIds.filter((id) => !removed.has(id))
-  changes.compare.push({ key, modRevision })
+  changes.compare.push(unchanged)
   changes.operations.push(endpointIds.length === 0 ? remove(key) : put(key, { ...value, endpointIds }))
 }

@@ -21,7 +21,6 @@ import { put, readRecord, readVersioned, remove, versionedRecord, writeRecord } 
 import { checkRouterChange } from "../routing/router-claims.ts"
 import { nameTaken } from "./errors.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
-import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
 /** The new names of an endpoint. The aliases, labels and health replace the previous values. */
@@ -65,7 +64,7 @@ export async function renameEndpoint(context: ClusterContext, names: EndpointNam
 
 function decideRename(store: Store, names: EndpointNames): Decision<null> {
   const { id, workload } = names
-  const { value: endpoint, modRevision } = versionedRecord(store, "endpoints", id)
+  const { value: endpoint, unchanged } = versionedRecord(store, "endpoints", id)
   if (!endpoint) throw notFound("endpoint", id)
   const reservation = reservationOf(store, tenantOf(endpoint), workload)
   const others = reservation.record.endpointIds.filter((each) => each !== id).map((each) => endpointRecord(store, each))
@@ -79,25 +78,22 @@ function decideRename(store: Store, names: EndpointNames): Decision<null> {
   if (renamed === endpoint) return NO_CHANGE
   checkRouterChange(store, endpoint, renamed)
   const decision: Decision<null> = {
-    compare: [
-      { key: recordKey("endpoints", id), modRevision },
-      { key: reservation.key, modRevision: reservation.modRevision },
-    ],
+    compare: [unchanged, reservation.unchanged],
     operations: writeRecord("endpoints", renamed, endpoint),
     result: null,
   }
   if (isOfWorkload(endpoint, workload)) return decision
   const endpointIds = [...others.map((other) => other.id), id]
   decision.operations.push(put(reservation.key, { nodeId: endpoint.nodeId, endpointIds }))
-  const { key, record, modRevision: revision } = reservationOf(store, tenantOf(endpoint), endpoint.workload)
+  const { key, record, unchanged: sameName } = reservationOf(store, tenantOf(endpoint), endpoint.workload)
   const left = record.endpointIds.filter((each) => each !== id)
-  decision.compare.push({ key, modRevision: revision })
+  decision.compare.push(sameName)
   decision.operations.push(left.length === 0 ? remove(key) : put(key, { ...record, endpointIds: left }))
   return decision
 }
 
 function reservationOf(store: Store, tenant: string, workload: string) {
   const key = keys.workloadKey(tenant, workload)
-  const { value, modRevision } = readVersioned<WorkloadName>(store, key)
-  return { key, record: value ?? { nodeId: "", endpointIds: [] }, modRevision }
+  const { value, unchanged } = readVersioned<WorkloadName>(store, key)
+  return { key, record: value ?? { nodeId: "", endpointIds: [] }, unchanged }
 }

@@ -51,7 +51,7 @@ export async function reserveAddresses(
  * the same node that has its id or one of its addresses.
  */
 function decideReserving(store: Store, { nodeId, add, remove }: Request): Decision<string[]> {
-  const { modRevision } = versionedNodeInCluster(store, nodeId)
+  const { unchanged } = versionedNodeInCluster(store, nodeId)
   const wanted = add.map((each): ReservationRecord => ({ ...each, nodeId }))
   const isFull = add.length > 0 && isAtLimit(store, nodeId)
   const isNew = ({ id }: ReservationRecord) => !store.get(recordKey("reservations", id))
@@ -65,20 +65,15 @@ function decideReserving(store: Store, { nodeId, add, remove }: Request): Decisi
   )
   // The address cursors are rewritten unchanged, so that a concurrent creation of an endpoint or removal of the
   // network, which compares them, fails and is retried.
-  const cursors = [...new Set(added.map(({ networkId }) => keys.addressCursorKey(networkId)))].map((key) => ({
-    key,
-    ...readVersioned(store, key),
-  }))
+  const cursors = [...new Set(added.map(({ networkId }) => keys.addressCursorKey(networkId)))].map((key) =>
+    readVersioned(store, key),
+  )
   return {
-    compare: [
-      { key: recordKey("nodes", nodeId), modRevision },
-      sharesUnchanged(store),
-      ...cursors.map(({ key, modRevision }) => ({ key, modRevision })),
-    ],
+    compare: [unchanged, sharesUnchanged(store), ...cursors.map((each) => each.unchanged)],
     operations: [
       ...[...removed.values()].flatMap((each) => deleteRecord("reservations", each)),
       ...added.flatMap((each) => writeRecord("reservations", each)),
-      ...cursors.map(({ key, value }) => put(key, value)),
+      ...cursors.map((each) => put(each.unchanged.key, each.value)),
     ],
     result: refused.map(({ id }) => id),
   }

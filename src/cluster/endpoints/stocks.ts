@@ -6,7 +6,6 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import { memberNodes } from "../../model/nodes/members.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { SHARE_ENTRIES_MAX } from "../../model/nodes/stock.ts"
-import { recordKey } from "../../model/resources.ts"
 import * as keys from "../../model/store/keys.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import { CLUSTER_VERSION, isAtLeast } from "../../model/versions.ts"
@@ -15,7 +14,7 @@ import type { ClusterContext } from "../context.ts"
 import type { Records } from "../draft.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { versionedNodeInCluster } from "../nodes/nodes.ts"
-import { put, readVersioned, writeRecord } from "../records.ts"
+import { put, unchangedKey, unchangedRecord, writeRecord } from "../records.ts"
 import type { RequestCalls } from "../requests/adapter.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NO_CHANGE, NODES_LOCK } from "../transactions.ts"
@@ -58,9 +57,8 @@ function stockChanges(
     ...node,
     stock: { ...stockOf(node), serial: (node.stock?.serial ?? 0) + 1 },
   })
-  const unchanged = (key: string) => ({ key, modRevision: readVersioned(store, key).modRevision })
   return {
-    compare: [sharesUnchanged(store), ...nodes.map(({ id }) => unchanged(recordKey("nodes", id)))],
+    compare: [sharesUnchanged(store), ...nodes.map(({ id }) => unchangedRecord(store, "nodes", id))],
     operations: [
       ...nodes.flatMap((node) => writeRecord("nodes", changed(node), node)),
       put(keys.SHARES_CHANGED_KEY, store.revision),
@@ -71,7 +69,7 @@ function stockChanges(
 
 /** The comparison for every decision that gives out an address which a share can have. */
 export function sharesUnchanged(store: Records): Compare {
-  return { key: keys.SHARES_CHANGED_KEY, modRevision: store.get(keys.SHARES_CHANGED_KEY)?.modRevision ?? 0 }
+  return unchangedKey(store, keys.SHARES_CHANGED_KEY)
 }
 
 /** Finds the nodes whose stock has an address of one network. An instance serves one decision only. */

@@ -22,7 +22,7 @@ import { type ClusterContext, timestamp } from "../context.ts"
 import { tenantsOfNode } from "../nodes/node-records.ts"
 import { hasFailed, versionedNodeInCluster, nodeName } from "../nodes/nodes.ts"
 import { changeCount } from "../record-limits.ts"
-import { allRecords, deleteRecord, read, readRecord, recordByIndex, versionedRecord, writeRecord } from "../records.ts"
+import { allRecords, deleteRecord, read, readRecord, recordByIndex, unchangedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { networkLock, NODES_LOCK, RESERVATIONS_LOCK } from "../transactions.ts"
 import type { EndpointRequest } from "./creation.ts"
@@ -98,17 +98,13 @@ export function takeover(store: Store, taken: Taken, created: string): Changes {
   if (!hasRoomFor(store, records)) throw takeoversExhausted(store)
   const { compare, operations } = removal(store, taken.endpoints)
   for (const id of new Set(records.map(({ nodeId }) => nodeId)))
-    compare.push(
-      { key: keys.aliveKey(id), exists: false },
-      { key: recordKey("nodes", id), modRevision: versionedNodeInCluster(store, id).modRevision },
-    )
+    compare.push({ key: keys.aliveKey(id), exists: false }, versionedNodeInCluster(store, id).unchanged)
   // The reservations are looked up by address, because a running container has a reservation too.
   const reserved = records.flatMap(({ networkId, addresses }) =>
     addresses.flatMap((each) => reservationAt(store, networkId, each) ?? []),
   )
   for (const reservation of new Map(reserved.map((each) => [each.id, each])).values()) {
-    const { modRevision } = versionedRecord(store, "reservations", reservation.id)
-    compare.push({ key: recordKey("reservations", reservation.id), modRevision })
+    compare.push(unchangedRecord(store, "reservations", reservation.id))
     operations.push(...deleteRecord("reservations", reservation))
   }
   return { compare, operations: [...operations, ...records.flatMap((each) => writeRecord("takeovers", each))] }

@@ -77,16 +77,16 @@ export class GapDetector {
   sentinel(): Sentinel {
     const { store } = this.#context
     const { recoveryEpoch } = clusterRecord(store)
-    const { value, modRevision } = readVersioned<StoredSentinel>(store, SENTINEL_KEY)
+    const { value, unchanged } = readVersioned<StoredSentinel>(store, SENTINEL_KEY)
     const sentinel = value ?? { writes: 0, recoveryEpoch, gaps: 0, gapUntil: null }
     const lastWrite = this.#lastWrite()
-    if (lastWrite > modRevision || sentinel.recoveryEpoch !== recoveryEpoch) {
+    if (lastWrite > unchanged.modRevision || sentinel.recoveryEpoch !== recoveryEpoch) {
       const isSeen = this.#seen && this.#seen.revision >= lastWrite && this.#seen.recoveryEpoch === recoveryEpoch
       sentinel.gaps++
       sentinel.gapUntil = isSeen ? this.#seen!.time : this.#see()
     }
     const operation = put(SENTINEL_KEY, { ...sentinel, writes: sentinel.writes + 1, recoveryEpoch })
-    return { gaps: sentinel.gaps, gapUntil: sentinel.gapUntil, compare: { key: SENTINEL_KEY, modRevision }, operation }
+    return { gaps: sentinel.gaps, gapUntil: sentinel.gapUntil, compare: unchanged, operation }
   }
 
   #see(): string {

@@ -48,7 +48,7 @@ function decideReport(
   { name, tenants }: NodeRecord,
   { differences, ...cause }: Omit<Params<"reportLoss">, "nodeId">,
 ): Decision<true | null> {
-  const { value, modRevision } = readVersioned<LostChanges>(store, LOST_CHANGES_KEY)
+  const { value, unchanged } = readVersioned<LostChanges>(store, LOST_CHANGES_KEY)
   const { time, reports } = value ?? { time: timestamp(clock), reports: [] }
   const isLimited = tenants !== undefined
   const comparable = reports.filter(
@@ -63,7 +63,7 @@ function decideReport(
   const report = { node: name, isLimited, ...cause, differences: firstThatFit([...added, ...earlier]) }
   const changed: LostChanges = { time, reports: [...others, report] }
   return {
-    compare: [{ key: LOST_CHANGES_KEY, modRevision }],
+    compare: [unchanged],
     operations: [put(LOST_CHANGES_KEY, changed)],
     result: true,
   }

@@ -8,7 +8,7 @@ import { hasNoSubnet } from "../../model/networks/network.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "../networks/creation.ts"
-import { allRecords, put, read, readRecord } from "../records.ts"
+import { allRecords, put, read, readRecord, unchangedKey } from "../records.ts"
 import { type Decision, NETWORKS_LOCK } from "../transactions.ts"
 import { doubtShares } from "../endpoints/stocks.ts"
 
@@ -56,9 +56,5 @@ function skipAddresses(store: Store, networkIds: readonly string[]): Operation[]
 
 function decisionOf(store: Store, operations: Operation[]): Decision<null> {
   const keys = operations.flatMap((each) => (each.op === "put" ? each.key : []))
-  return {
-    compare: keys.map((key) => ({ key, modRevision: store.get(key)?.modRevision ?? 0 })),
-    operations,
-    result: null,
-  }
+  return { compare: keys.map((key) => unchangedKey(store, key)), operations, result: null }
 }

@@ -80,7 +80,7 @@ export function decideNetwork(
   const tenant = tenantOf(spec)
   checkNameFree(store, { name: spec.name, tenant })
   const admitted = admitRecord({ store, clusterState, tenant }, "networks")
-  const { value: cursor = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(
+  const { value: cursor = NEW_NETWORKS_CURSOR, unchanged } = readVersioned<NetworksCursor>(
     store,
     keys.NETWORKS_CURSOR_KEY,
   )
@@ -105,7 +105,7 @@ export function decideNetwork(
   })
   checkConsulPrefix(network, kvPrefix)
   const decision = {
-    compare: [...absent("networks", network), ...admitted, { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
+    compare: [...absent("networks", network), ...admitted, unchanged],
     operations: [
       ...networkOperations(kvPrefix, network),
       ...startCursor(store, network),
@@ -206,9 +206,9 @@ function decideRestoring(store: Records, network: NetworkRecord): Decision<null>
   if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni, network.tenant)
   // The tenant's quota is not checked, because the network is in use already.
   const tenantCompare = storedTenants(store, [network.tenant]).compare
-  const { value = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)
+  const { value = NEW_NETWORKS_CURSOR, unchanged } = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)
   return {
-    compare: [...absent("networks", network), ...tenantCompare, { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
+    compare: [...absent("networks", network), ...tenantCompare, unchanged],
     operations: [
       ...networkOperations(clusterRecord(store).kvPrefix, network),
       // The address cursor skips ahead, because other nodes may have endpoints on the network that they have not

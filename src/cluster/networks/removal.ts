@@ -8,7 +8,17 @@ import { stoppedContainer } from "../endpoints/errors.ts"
 import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
-import { decode, deleteRecord, entriesWithPrefix, put, readVersioned, remove, versionedRecord } from "../records.ts"
+import {
+  decode,
+  deleteRecord,
+  entriesWithPrefix,
+  put,
+  readRecord,
+  readVersioned,
+  remove,
+  unchangedKey,
+  versionedRecord,
+} from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
 import { rememberCursor } from "./former-cursors.ts"
@@ -23,7 +33,6 @@ import {
   networkWasMadeSecure,
   refuseIfUsed,
 } from "./errors.ts"
-import { recordKey } from "../../model/resources.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
@@ -44,7 +53,7 @@ export async function removeNetwork(
   const { store, transactions } = context
   for (;;) {
     const decided = await transactions.run([NETWORKS_LOCK, SERVICES_LOCK, RULES_LOCK, networkLock(params.id)], () => {
-      const { value: network } = versionedRecord(store, "networks", params.id)
+      const network = readRecord(store, "networks", params.id)
       if (params.prune?.exceptNode === null && network?.wasUnencrypted) throw networkWasMadeSecure(network)
       return decideRemoval(store, params)
     })
@@ -62,7 +71,7 @@ export function decideRemoval(
   store: Records,
   { id, force, prune }: Params<"removeNetwork">,
 ): Decision<"removed" | "more"> {
-  const { value: network, modRevision } = versionedRecord(store, "networks", id)
+  const { value: network, unchanged } = versionedRecord(store, "networks", id)
   if (!network) throw notFound("network", id)
   // The address index lists all endpoints, because each has an address of every family of the network. On a network
   // without a subnet, the MAC index lists them instead.
@@ -94,7 +103,7 @@ export function decideRemoval(
   const first = removableAtOnce(endpoints)
   const more = page.more || first.length < endpoints.length || (hasRoutes && endpoints.length > 0)
   const emptied = removal(store, first, more ? [] : [id])
-  const compare: Compare[] = [{ key: recordKey("networks", id), modRevision }, ...emptied.compare]
+  const compare: Compare[] = [unchanged, ...emptied.compare]
   if (more) return { compare, operations: emptied.operations, result: "more" }
   // Routes are removed after the endpoints, whose packets would otherwise take another route in between.
   if (hasRoutes) return { ...routes, result: "more" }
@@ -117,14 +126,10 @@ export function decideRemoval(
  */
 function networkRemoval(store: Records, network: NetworkRecord): { compare: Compare[]; operations: Operation[] } {
   const { kvPrefix } = clusterRecord(store)
-  const addresses = readVersioned(store, keys.addressCursorKey(network.id))
   const networks = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)
   const cursor = networks.value ?? NEW_NETWORKS_CURSOR
   return {
-    compare: [
-      { key: keys.addressCursorKey(network.id), modRevision: addresses.modRevision },
-      { key: keys.NETWORKS_CURSOR_KEY, modRevision: networks.modRevision },
-    ],
+    compare: [unchangedKey(store, keys.addressCursorKey(network.id)), networks.unchanged],
     operations: [
       ...deleteRecord("networks", network),
       ...rememberClosings(store, network),

@@ -5,7 +5,6 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Records } from "../draft.ts"
 import { notFound } from "../../model/lookup.ts"
 import { updatedNetwork } from "../../model/networks/network-settings.ts"
-import { recordKey } from "../../model/resources.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import { readRecord, versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -45,7 +44,7 @@ export function decideNetworkUpdate(
   { id, ...update }: Params<"updateNetwork">,
   updated: string,
 ): Decision<NetworkRecord> {
-  const { value: before, modRevision } = versionedRecord(store, "networks", id)
+  const { value: before, unchanged } = versionedRecord(store, "networks", id)
   if (!before) throw notFound("network", id)
   const changed = updatedNetwork(before, update)
   if (Bun.deepEquals(changed, before)) return { compare: [], operations: [], result: before }
@@ -54,7 +53,7 @@ export function decideNetworkUpdate(
   checkConsulPrefix(changed, kvPrefix)
   const network = { ...changed, updated }
   const operations = networkOperations(kvPrefix, network)
-  const decision = { compare: [{ key: recordKey("networks", id), modRevision }], operations, result: network }
+  const decision = { compare: [unchanged], operations, result: network }
   const newOption = newOptionOf(network)
   return newOption ? withRaisedVersion(store, newOption, decision) : decision
 }

@@ -8,10 +8,9 @@ import * as keys from "../../model/store/keys.ts"
 import { isPrivateAddress, outsideAddresses, unmapped } from "../../model/nodes/node-addresses.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { isNeverPlain } from "../../model/tunnel/paths.ts"
-import { recordKey } from "../../model/resources.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
-import { recordByIndex, versionedRecord, writeRecord } from "../records.ts"
+import { recordByIndex, unchangedRecord, writeRecord } from "../records.ts"
 import { serverRecords } from "./node-records.ts"
 
 /** The node record to write, and the comparisons and operations that must precede that write in the transaction. */
@@ -59,10 +58,9 @@ function take(store: Store, node: NodeRecord): Claim {
   if (isNeverPlain(node)) return { node, compare: [], operations: [] }
   const holder = holderOf(store, node)
   if (!holder) return { node, compare: [{ key: keys.addressKeyOfNode(node), exists: false }], operations: [] }
-  const { modRevision } = versionedRecord(store, "nodes", holder.id)
   return {
     node,
-    compare: [{ key: recordKey("nodes", holder.id), modRevision }],
+    compare: [unchangedRecord(store, "nodes", holder.id)],
     operations: writeRecord("nodes", { ...holder, displaced: true }, holder),
   }
 }

@@ -1,10 +1,9 @@
 /** Raises the cluster's version, after which no node of an earlier release may join, connect or start. */
 import { CLUSTER_VERSION, requireUpgraded } from "../../model/versions.ts"
 import { CLUSTER_KEY } from "../../model/store/keys.ts"
-import { recordKey } from "../../model/resources.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import type { Records } from "../draft.ts"
-import { put, readVersioned, versionedRecord, writeRecord } from "../records.ts"
+import { put, unchangedKey, unchangedRecord, writeRecord } from "../records.ts"
 import { type Decision, NO_CHANGE, NODES_LOCK } from "../transactions.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
 
@@ -18,14 +17,11 @@ export function withRaisedVersion<T>(store: Records, what: string, decision: Dec
   if (record.clusterVersion === CLUSTER_VERSION) return decision
   requireUpgraded(nodeRecords(store).values(), what)
   const raised = { clusterVersion: CLUSTER_VERSION }
-  const compare = [{ key: CLUSTER_KEY, modRevision: readVersioned(store, CLUSTER_KEY).modRevision }]
+  const compare = [unchangedKey(store, CLUSTER_KEY)]
   const operations = [put(CLUSTER_KEY, { ...record, ...raised })]
   // Clients do not receive the cluster's record, and learn the version from the servers' records.
   for (const server of serverRecords(store)) {
-    compare.push({
-      key: recordKey("nodes", server.id),
-      modRevision: versionedRecord(store, "nodes", server.id).modRevision,
-    })
+    compare.push(unchangedRecord(store, "nodes", server.id))
     operations.push(...writeRecord("nodes", { ...server, ...raised }, server))
   }
   return {

@@ -5,7 +5,6 @@
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { checkDemotion } from "../../model/nodes/promotion.ts"
-import { recordKey } from "../../model/resources.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
 import { refuseDuringRotation } from "../authority/rotation-guard.ts"
 import type { ClusterContext } from "../context.ts"
@@ -51,12 +50,11 @@ function asClient({ demoting: _, observed: __, demotions = 0, ...node }: NodeRec
 async function changeServer(context: ClusterContext, id: string, change: (server: NodeRecord) => NodeRecord) {
   const { store, transactions } = context
   await transactions.run([NODES_LOCK], () => {
-    const { node, modRevision } = versionedNodeInCluster(store, id)
+    const { node, unchanged } = versionedNodeInCluster(store, id)
     if (node.role === "client") return NO_CHANGE
     // On etcd, no change of a Raft configuration keeps the last two servers from being demoted at once.
     checkDemotion(node, [...nodeRecords(store).values()])
-    const compare = [{ key: recordKey("nodes", id), modRevision }]
-    return { compare, operations: writeRecord("nodes", change(node), node), result: null }
+    return { compare: [unchanged], operations: writeRecord("nodes", change(node), node), result: null }
   })
 }
 

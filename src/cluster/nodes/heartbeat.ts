@@ -9,7 +9,6 @@ import { type Decision, livenessLock, NO_CHANGE } from "../transactions.ts"
 import { put } from "../records.ts"
 import { versionedNodeInCluster, nodeInCluster } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
-import { recordKey } from "../../model/resources.ts"
 
 /** In a cluster with more nodes than this, heartbeats are grouped so that they share one confirmation of leadership. */
 const UNGROUPED_NODES_MAX = 200
@@ -84,14 +83,11 @@ async function markAlive({ store, transactions }: ClusterContext, nodeId: string
 }
 
 function decideAlive(store: Store, nodeId: string, lease: string): Decision<null> {
-  const { modRevision } = versionedNodeInCluster(store, nodeId)
+  const { unchanged } = versionedNodeInCluster(store, nodeId)
   const present = store.get(keys.aliveKey(nodeId))
   if (present?.lease === lease) return NO_CHANGE
   return {
-    compare: [
-      { key: recordKey("nodes", nodeId), modRevision },
-      { lease, exists: true },
-    ],
+    compare: [unchanged, { lease, exists: true }],
     operations: [{ ...put(keys.aliveKey(nodeId), true), lease } as Operation],
     result: null,
   }

@@ -13,7 +13,7 @@ import { EMBEDDED, parseStoreUrl, storeDiffers } from "../../model/store/store-u
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
-import { recordByIndex, remove, versionedRecord, writeRecord } from "../records.ts"
+import { recordByIndex, remove, unchangedKey, unchangedRecord, writeRecord } from "../records.ts"
 import { externalId } from "../../model/registry/keys.ts"
 import { removeAllEntries } from "../registry/stored-entries.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
@@ -61,13 +61,10 @@ async function readmit(context: ClusterContext, request: JoinRequest, returning:
   const { store, transactions, log } = context
   const { id, name } = returning
   const { result: node } = await transactions.run([NODES_LOCK], () => {
-    const { token, modRevision } = checkToken(context, request)
+    const { token, unchanged } = checkToken(context, request)
     const result = readmitted(store, request, { ...returning, tenants: token.tenants })
     if (result?.id !== id) throw nameTaken(name)
-    const compare = [
-      { key: recordKey("tokens", token.id), modRevision },
-      { key: recordKey("nodes", id), modRevision: versionedRecord(store, "nodes", id).modRevision },
-    ]
+    const compare = [unchanged, unchangedRecord(store, "nodes", id)]
     const record = writeRecord("nodes", { ...result, joinToken: token.id }, nodeRecords(store).get(id))
     return { compare, operations: [...record, ...countUse(context, token)], result }
   })
@@ -213,13 +210,12 @@ function formerNodeNamed(store: Store, name: string): NodeRecord | null {
 
 function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRecord): Decision<null> {
   const { store } = context
-  const { token, modRevision } = checkToken(context, request)
+  const { token, unchanged } = checkToken(context, request)
   const claim = checkFree(context, request, node)
   const former = formerNodeNamed(store, node.name)
-  const nameKey = keys.nodeNameKey(node.name)
   const compare: Compare[] = [
-    { key: recordKey("tokens", token.id), modRevision },
-    { key: nameKey, modRevision: store.get(nameKey)?.modRevision ?? 0 },
+    unchanged,
+    unchangedKey(store, keys.nodeNameKey(node.name)),
     { key: externalKey(node), exists: false },
     ...claim.compare,
   ]

@@ -4,7 +4,6 @@ import * as keys from "../../model/store/keys.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { RESERVATIONS_PER_CALL_MAX } from "../../model/endpoints/reservation.ts"
-import { recordKey } from "../../model/resources.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
@@ -55,21 +54,18 @@ function decideAccess(store: Store, { id, tenants, by }: Params<"setNodeAccess">
   const caller = versionedNodeInCluster(store, by)
   if (caller.node.tenants) throw limitedNode(caller.node.name, "change nodes")
   const decision = decideTenants(store, id, tenants)
-  return {
-    ...decision,
-    compare: [...decision.compare, { key: recordKey("nodes", by), modRevision: caller.modRevision }],
-  }
+  return { ...decision, compare: [...decision.compare, caller.unchanged] }
 }
 
 function decideTenants(store: Store, id: string, tenants: string[] | null): Decision<NodeRecord> {
-  const { node: before, modRevision } = versionedNodeInCluster(store, id)
+  const { node: before, unchanged } = versionedNodeInCluster(store, id)
   const { tenants: _, ...admin } = before
   const wanted: NodeRecord = tenants ? { ...admin, tenants: storedTenants(store, tenants).names } : admin
   if (Bun.deepEquals(wanted.tenants, before.tenants)) return { compare: [], operations: [], result: before }
   const existing = checkLimits(store, wanted)
   const { node, compare, operations } = claimOfKnownNode(store, before, wanted, false)
   return {
-    compare: [{ key: recordKey("nodes", id), modRevision }, ...existing, ...compare],
+    compare: [unchanged, ...existing, ...compare],
     operations: [...operations, ...writeRecord("nodes", node, before), put(keys.nodeAccessKey(id), tenants)],
     result: node,
   }

@@ -5,12 +5,11 @@ import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { readRecord, versionedRecord, writeRecord } from "../records.ts"
+import { readRecord, type Unchanged, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { claimOfKnownNode } from "./address-claims.ts"
 import { notMember } from "./errors.ts"
 import { nodeRecords } from "./node-records.ts"
-import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 import { isAddress, parseIpv4Subnet } from "../../model/addresses/ip.ts"
@@ -29,9 +28,9 @@ export function hasFailed(store: Store, nodeId: string): boolean {
  * Returns the record of a node in the cluster, with its revision for a comparison. Errors: `node_not_found`;
  * `not_member` (forbidden) for a node that has left.
  */
-export function versionedNodeInCluster(store: Store, id: string): { node: NodeRecord; modRevision: number } {
-  const { value, modRevision } = versionedRecord(store, "nodes", id)
-  return { node: checkInCluster(value, id), modRevision }
+export function versionedNodeInCluster(store: Store, id: string): { node: NodeRecord; unchanged: Unchanged } {
+  const { value, unchanged } = versionedRecord(store, "nodes", id)
+  return { node: checkInCluster(value, id), unchanged }
 }
 
 /**
@@ -73,7 +72,7 @@ export async function updateNode(
 }
 
 function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["facts"]): Decision<null> {
-  const { node, modRevision } = versionedNodeInCluster(store, id)
+  const { node, unchanged } = versionedNodeInCluster(store, id)
   const { displaced, ...others } = facts
   const defined = Object.fromEntries(Object.entries(others).filter(([, value]) => value !== undefined))
   // A demoted server reports its peer address until it has learnt of its role.
@@ -81,7 +80,7 @@ function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["fac
   const claim = claimOfKnownNode(store, node, { ...node, ...defined, ...clusterFields(store) }, displaced === false)
   if (JSON.stringify(claim.node) === JSON.stringify(node)) return NO_CHANGE
   return {
-    compare: [{ key: recordKey("nodes", id), modRevision }, ...claim.compare],
+    compare: [unchanged, ...claim.compare],
     operations: [...claim.operations, ...writeRecord("nodes", claim.node, node)],
     result: null,
   }

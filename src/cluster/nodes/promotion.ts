@@ -6,7 +6,6 @@ import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { checkNotLimited } from "../../model/nodes/promotion.ts"
-import { recordKey } from "../../model/resources.ts"
 import { memberChangeBusy } from "../../store/replicated/member-changes.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
@@ -61,14 +60,14 @@ function checkedNode(context: ClusterContext, { id, demotions }: Request) {
 }
 
 function decidePromotion(context: ClusterContext, request: Request): Decision<null> {
-  const { node: before, modRevision } = checkedNode(context, request)
+  const { node: before, unchanged } = checkedNode(context, request)
   const { nat: _, ...reachable } = before
   const peerAddress = formatAddress({ host: before.address, port: request.peerPort })
   const server: NodeRecord = { ...reachable, role: "server", voter: context.etcd !== undefined, peerAddress }
   if (Bun.deepEquals(server, before)) return NO_CHANGE
   const { node, compare, operations } = claimOfKnownNode(context.store, before, server, false)
   return {
-    compare: [{ key: recordKey("nodes", node.id), modRevision }, ...compare],
+    compare: [unchanged, ...compare],
     operations: [...operations, ...writeRecord("nodes", node, before)],
     result: null,
   }

@@ -50,13 +50,13 @@ export async function removeNode(
 }
 
 function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
-  const { value: node, modRevision } = versionedRecord(store, "nodes", id)
+  const { value: node, unchanged } = versionedRecord(store, "nodes", id)
   if (!node) throw notFound("node", id)
   if (node.state === "left") return { compare: [], operations: [], result: node }
   checkNotLastServer(store, node)
   const left: NodeRecord = { ...node, state: "left", voter: false, tunnel: undefined, stock: undefined }
   return {
-    compare: [{ key: recordKey("nodes", id), modRevision }],
+    compare: [unchanged],
     operations: [
       ...writeRecord("nodes", left, node),
       ...[keys.aliveKey(id), keys.nodeAccessKey(id), keys.nodeKeyKey(id), keys.hostRangesKey(id)].map(remove),
@@ -108,9 +108,9 @@ export async function withdrawEndpoints({ store, transactions }: ClusterContext,
 }
 
 function decideDeletion(store: Store, id: string): Decision<null> {
-  const { value: node, modRevision } = versionedRecord(store, "nodes", id)
+  const { value: node, unchanged } = versionedRecord(store, "nodes", id)
   if (!node) return NO_CHANGE
   const operations = [remove(recordKey("nodes", id))]
   if (read<string>(store, keys.nodeNameKey(node.name)) === id) operations.push(remove(keys.nodeNameKey(node.name)))
-  return { compare: [{ key: recordKey("nodes", id), modRevision }], operations, result: null }
+  return { compare: [unchanged], operations, result: null }
 }

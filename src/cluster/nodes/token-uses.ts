@@ -4,7 +4,6 @@
  */
 import { Job, type JobResult } from "../../base/job.ts"
 import type { TokenRecord } from "../../model/nodes/node.ts"
-import { recordKey } from "../../model/resources.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import { versionedRecord, writeRecord } from "../records.ts"
 import { type Decision, NO_CHANGE, TOKENS_LOCK } from "../transactions.ts"
@@ -87,13 +86,12 @@ export class TokenUses {
    * meanwhile.
    */
   #decide(id: string, lastUsed: string): Decision<null> {
-    const { value: token, modRevision } = versionedRecord(this.#context.store, "tokens", id)
+    const { value: token, unchanged } = versionedRecord(this.#context.store, "tokens", id)
     if (!token || !isDue(token, Date.parse(lastUsed))) return NO_CHANGE
     // Another server may have stored a later use while this one was down.
     const storedMs = Date.parse(token.lastUsed ?? "")
     if (storedMs > Date.parse(lastUsed) && storedMs <= this.#context.clock.now()) return NO_CHANGE
-    const compare = [{ key: recordKey("tokens", id), modRevision }]
-    return { compare, operations: writeRecord("tokens", { ...token, lastUsed }), result: null }
+    return { compare: [unchanged], operations: writeRecord("tokens", { ...token, lastUsed }), result: null }
   }
 }
 

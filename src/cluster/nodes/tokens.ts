@@ -17,7 +17,16 @@ import type { Store } from "../../store/store.ts"
 import type { Authority } from "../../transport/tls/certificates.ts"
 import { hashSecret, joinOnlySecret, makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
 import { isTokenProof, tokenProof } from "../../transport/tls/preshared-token.ts"
-import { absent, allRecords, deleteRecord, read, readRecord, versionedRecord, writeRecord } from "../records.ts"
+import {
+  absent,
+  allRecords,
+  deleteRecord,
+  read,
+  readRecord,
+  type Unchanged,
+  versionedRecord,
+  writeRecord,
+} from "../records.ts"
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { type Decision, TOKENS_LOCK } from "../transactions.ts"
 import * as keys from "../../model/store/keys.ts"
@@ -214,21 +223,21 @@ function wrongKind(id: string, why: string, hint: string): OvlError {
 /** The record of a token, and the revision to compare when it is used. */
 interface StoredToken {
   token: TokenRecord
-  modRevision: number
+  unchanged: Unchanged
 }
 
 function tokenBySecret(store: Store, text: string): StoredToken {
   const { id, secret } = parseToken(text)
-  const { value: token, modRevision } = versionedRecord(store, "tokens", id)
-  if (token && secretMatches(hashedSecret(token, secret), token.hash)) return { token, modRevision }
+  const { value: token, unchanged } = versionedRecord(store, "tokens", id)
+  if (token && secretMatches(hashedSecret(token, secret), token.hash)) return { token, unchanged }
   throw unknownToken()
 }
 
 /** Only a preshared token is accepted by a proof, because the stored hash of another token must not admit a node. */
 function tokenByProof(store: Store, { token: id, proof, binding }: JoinCredentials): StoredToken {
   if (!binding || !/^[0-9a-f]{12}$/.test(id)) throw unknownToken()
-  const { value: token, modRevision } = versionedRecord(store, "tokens", id)
-  if (token?.preshared && isTokenProof(proof, token, "host", binding)) return { token, modRevision }
+  const { value: token, unchanged } = versionedRecord(store, "tokens", id)
+  if (token?.preshared && isTokenProof(proof, token, "host", binding)) return { token, unchanged }
   throw unknownToken()
 }
 
@@ -243,11 +252,11 @@ function unknownToken(): OvlError {
  * Errors, all forbidden: token_malformed; token_unknown, also for a wrong secret; token_expired, also when used up.
  */
 function validToken({ store, clock }: ClusterContext, credentials: JoinCredentials): StoredToken {
-  const { token, modRevision } =
+  const { token, unchanged } =
     credentials.proof === undefined ? tokenBySecret(store, credentials.token) : tokenByProof(store, credentials)
   const { id } = token
   const why = whyExpired(token, clock.now())
-  if (why === null) return { token, modRevision }
+  if (why === null) return { token, unchanged }
   const create = "create a new one with ovl token create"
   if (token.usesLeft === 0) throw new OvlError("token_expired", `token ${id}: ${why}`, { hint: create })
   throw new OvlError("token_expired", `token ${id}: ${why}; the server's clock shows ${timestamp(clock)}`, {

@@ -9,11 +9,10 @@ import type { Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { put, readVersioned } from "../records.ts"
+import { put, readVersioned, type Unchanged, unchangedKey } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { versionedNodeInCluster } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
-import { recordKey } from "../../model/resources.ts"
 import type { Records } from "../draft.ts"
 
 export function nodesInCluster(store: Records): NodeRecord[] {
@@ -37,27 +36,26 @@ export function updateTunnel(context: ClusterContext, { id, facts }: Params<"upd
 }
 
 function decideTunnel(store: Store, id: string, facts: TunnelFacts | null): Decision<null> {
-  const { node, modRevision } = versionedNodeInCluster(store, id)
+  const { node, unchanged } = versionedNodeInCluster(store, id)
   const before = node.tunnel
-  if (facts === null) return before ? replacing({ ...node, tunnel: undefined }, modRevision) : NO_CHANGE
+  if (facts === null) return before ? replacing({ ...node, tunnel: undefined }, unchanged) : NO_CHANGE
   const others = nodesInCluster(store).filter((each) => each.id !== id)
   checkKeysFree(facts, others)
   if (before) {
     const hasEnded = before.nextKey !== null && facts.nextKey === null
-    return replacing({ ...node, tunnel: { ...before, ...facts, rotating: before.rotating && !hasEnded } }, modRevision)
+    return replacing({ ...node, tunnel: { ...before, ...facts, rotating: before.rotating && !hasEnded } }, unchanged)
   }
   const cursor = readVersioned<number>(store, keys.TUNNEL_CURSOR_KEY)
   const number = nextNumber(cursor.value ?? 0, others)
   const tunnel = { ...facts, address: tunnelAddress(number), rotating: false }
-  const decision = replacing({ ...node, tunnel }, modRevision)
-  decision.compare.push({ key: keys.TUNNEL_CURSOR_KEY, modRevision: cursor.modRevision })
+  const decision = replacing({ ...node, tunnel }, unchanged)
+  decision.compare.push(cursor.unchanged)
   decision.operations.push(put(keys.TUNNEL_CURSOR_KEY, number))
   return decision
 }
 
-function replacing(node: NodeRecord, modRevision: number): Decision<null> {
-  const key = recordKey("nodes", node.id)
-  return { compare: [{ key, modRevision }], operations: [put(key, node)], result: null }
+function replacing(node: NodeRecord, unchanged: Unchanged): Decision<null> {
+  return { compare: [unchanged], operations: [put(unchanged.key, node)], result: null }
 }
 
 /**
@@ -98,7 +96,7 @@ export function requestKeyRotation(context: ClusterContext, { id }: Params<"requ
  * block other rotations either, because it may never finish.
  */
 function decideRotation(store: Store, id: string): Decision<null> {
-  const { node, modRevision } = versionedNodeInCluster(store, id)
+  const { node, unchanged } = versionedNodeInCluster(store, id)
   const what = `cannot rotate the key of ${node.name}`
   if (!node.tunnel) throw tunnelMissing(what, node)
   if (!store.get(keys.aliveKey(id)))
@@ -111,7 +109,7 @@ function decideRotation(store: Store, id: string): Decision<null> {
     (each) => each.tunnel?.rotating && !each.tenants && store.get(keys.aliveKey(each.id)),
   )
   if (busy) throw rotationRefused(`${what}: node ${busy.name} is changing its key`, "try again in a moment")
-  return replacing({ ...node, tunnel: { ...node.tunnel, rotating: true } }, modRevision)
+  return replacing({ ...node, tunnel: { ...node.tunnel, rotating: true } }, unchanged)
 }
 
 function rotationRefused(message: string, hint: string): OvlError {
@@ -123,7 +121,7 @@ export function setSecureByDefault(context: ClusterContext, { enabled }: Params<
   return context.transactions.change([NODES_LOCK], () => {
     const record = clusterRecord(store)
     if ((record.secureByDefault ?? false) === enabled) return NO_CHANGE
-    const compare = [{ key: keys.CLUSTER_KEY, modRevision: readVersioned(store, keys.CLUSTER_KEY).modRevision }]
+    const compare = [unchangedKey(store, keys.CLUSTER_KEY)]
     return { compare, operations: [put(keys.CLUSTER_KEY, { ...record, secureByDefault: enabled })], result: null }
   })
 }

@@ -11,12 +11,22 @@ import {
   type InstanceRecord,
 } from "../../model/registry/records.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
-import type { Compare, Store } from "../../store/store.ts"
+import type { Store } from "../../store/store.ts"
 import type { Cluster } from "../cluster.ts"
 import type { ClusterContext } from "../context.ts"
 import { notMember } from "../nodes/errors.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import { decode, put, read, readRecord, recordByIndex, remove, writeRecord } from "../records.ts"
+import {
+  decode,
+  put,
+  read,
+  readRecord,
+  recordByIndex,
+  remove,
+  unchangedKey,
+  unchangedRecord,
+  writeRecord,
+} from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NO_CHANGE } from "../transactions.ts"
 import type { REGISTRY_METHODS } from "./methods.ts"
@@ -116,7 +126,7 @@ function decideChange(store: Store, { nodeId, from, to, change }: Params<"change
   const draft = new Entries(stored)
   draft.apply(change)
   const decision = stored.decide(draft, to)
-  decision.compare.push(unchanged(store, recordKey("nodes", nodeId)))
+  decision.compare.push(unchangedRecord(store, "nodes", nodeId))
   return decision
 }
 
@@ -145,7 +155,7 @@ function countExternals(store: Store, { compare, operations }: Decision<unknown>
   const key = EXTERNALS_COUNT_KEY
   const count = (read<number>(store, key) ?? 0) + added
   if (count > EXTERNAL_NODES_MAX) throw registryFull("the cluster", `${EXTERNAL_NODES_MAX} external nodes`)
-  compare.push(unchanged(store, key))
+  compare.push(unchangedKey(store, key))
   operations.push(count > 0 ? put(key, count) : remove(key))
 }
 
@@ -162,9 +172,5 @@ function externalNamed(store: Store, name: string) {
   }
   const before = readRecord(store, "externals", externalId(name))
   const owner: Owner = { id: externalId(name), name: before?.node.Node ?? name }
-  return { owner, before, compare: [unchanged(store, nameKey)] }
-}
-
-function unchanged(store: Store, key: string): Compare {
-  return { key, modRevision: store.get(key)?.modRevision ?? 0 }
+  return { owner, before, compare: [unchangedKey(store, nameKey)] }
 }

@@ -15,6 +15,7 @@ import {
   readVersioned,
   recordsByIndex,
   remove,
+  type Unchanged,
   writeRecord,
 } from "../records.ts"
 import type { Decision } from "../transactions.ts"
@@ -38,15 +39,15 @@ export class StoredEntries implements EntriesReader {
   readonly version: string
   readonly #store: Store
   readonly #owner: Owner
-  readonly #modRevision: number
+  readonly #unchanged: Unchanged
 
   constructor(store: Store, owner: Owner) {
-    const { value, modRevision } = readVersioned<EntriesVersion>(store, entriesVersionKey(owner.id))
+    const { value, unchanged } = readVersioned<EntriesVersion>(store, entriesVersionKey(owner.id))
     this.counts = { instances: value?.instances ?? 0, checks: value?.checks ?? 0 }
     this.version = value?.version ?? ""
     this.#store = store
     this.#owner = owner
-    this.#modRevision = modRevision
+    this.#unchanged = unchanged
   }
 
   instance(id: string) {
@@ -86,7 +87,7 @@ export class StoredEntries implements EntriesReader {
     if (ended.length > 0) operations.push({ op: "endSessions", node: name, checks: ended })
     const key = entriesVersionKey(nodeId)
     operations.push(version === null ? remove(key) : put(key, { ...draft.counts, version } satisfies EntriesVersion))
-    return { compare: [{ key, modRevision: this.#modRevision }], operations, result: null }
+    return { compare: [this.#unchanged], operations, result: null }
   }
 
   #checkGrowth({ instances, checks }: Counts): void {

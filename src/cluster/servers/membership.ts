@@ -174,9 +174,9 @@ export class MembershipController {
   async #record(nodeId: string, voter: boolean): Promise<void> {
     const { store } = this.#options
     const key = recordKey("nodes", nodeId)
-    const { value, modRevision } = readVersioned<NodeRecord>(store, key)
+    const { value, unchanged } = readVersioned<NodeRecord>(store, key)
     if (value?.state !== "member") return
-    await store.transact({ compare: [{ key, modRevision }], operations: [put(key, { ...value, voter })] })
+    await store.transact({ compare: [unchanged], operations: [put(key, { ...value, voter })] })
   }
 
   #failed(step: MemberStep, error: OvlError): void {

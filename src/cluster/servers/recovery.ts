@@ -62,14 +62,14 @@ function decideEpoch(
   epoch: number,
   others: NodeRecord[],
 ): Decision<true | null> {
-  const { value, modRevision } = readVersioned<ClusterRecord>(store, keys.CLUSTER_KEY)
+  const { value, unchanged } = readVersioned<ClusterRecord>(store, keys.CLUSTER_KEY)
   if (!value || value.recoveryEpoch >= epoch) return NO_CHANGE
   const { self: nodeId } = replication.status()
   const self = readRecord(store, "nodes", nodeId)
   const recovery = { epoch, nodeId, name: self?.name ?? nodeId, address: self?.peerAddress ?? "" }
   const raised = withRecovery(value, recovery, others, clock.now())
   return {
-    compare: [{ key: keys.CLUSTER_KEY, modRevision }],
+    compare: [unchanged],
     operations: [put(keys.CLUSTER_KEY, raised)],
     result: true,
   }

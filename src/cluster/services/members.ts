@@ -44,10 +44,10 @@ export function drainNode(
   { id, draining }: Params<"drainNode">,
 ): Promise<Answer<"drainNode">> {
   return transactions.change([NODES_LOCK], () => {
-    const { node, modRevision } = versionedNodeInCluster(store, id)
+    const { node, unchanged } = versionedNodeInCluster(store, id)
     const wanted = { ...node, drained: draining || undefined }
     const operations = wanted.drained === node.drained ? [] : writeRecord("nodes", wanted, node)
-    return { compare: [{ key: recordKey("nodes", id), modRevision }], operations, result: null }
+    return { compare: [unchanged], operations, result: null }
   })
 }
 
@@ -57,16 +57,15 @@ export function decideChanges(store: Store, changes: readonly MemberChange[]): D
     const endpoint = readRecord(store, "endpoints", change.endpointId)
     if (!endpoint || readRecord(store, "services", change.serviceId)?.networkId !== endpoint.networkId) continue
     const id = memberId(change.serviceId, endpoint.id)
-    const { value: before, modRevision } = versionedRecord(store, "members", id)
+    const { value: before, unchanged } = versionedRecord(store, "members", id)
     const member = { id, networkId: endpoint.networkId, nodeId: endpoint.nodeId, ...before, ...change }
     if (Bun.deepEquals(member, before)) continue
-    const key = recordKey("members", id)
     decision.compare.push(
-      { key, modRevision },
+      unchanged,
       { key: recordKey("services", member.serviceId), exists: true },
       { key: recordKey("endpoints", endpoint.id), exists: true },
     )
-    decision.operations.push(put(key, member))
+    decision.operations.push(put(unchanged.key, member))
   }
   return decision
 }

@@ -7,7 +7,6 @@ import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
-import { recordKey } from "../../model/resources.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
 import {
   changedSettings,
@@ -30,6 +29,7 @@ import {
   readVersioned,
   recordByIndex,
   recordsByIndex,
+  unchangedRecord,
   versionedRecord,
   writeRecord,
 } from "../records.ts"
@@ -118,14 +118,14 @@ export function decideServiceUpdate(
   { id, ...request }: Params<"updateService">,
   updated: string,
 ): Decision<ServiceRecord> {
-  const { value: before, modRevision } = versionedRecord(store, "services", id)
+  const { value: before, unchanged } = versionedRecord(store, "services", id)
   if (!before) throw notFound("service", id)
   const settings = changedSettings(before.name, before, request)
   const changed = { ...before, ...settings, kept: keptAfter(before, settings.select, request.keepConnections), updated }
   const decision = decideWrite(store, staged(before, changed), request, before)
   if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
     return { compare: [], operations: [], result: before }
-  return { ...decision, compare: [...decision.compare, { key: recordKey("services", id), modRevision }] }
+  return { ...decision, compare: [...decision.compare, unchanged] }
 }
 
 function decideWrite(
@@ -147,10 +147,10 @@ function decideWrite(
   // The address cursor is rewritten unchanged, so that a concurrent creation of an endpoint or removal of the network,
   // which compares it, fails and is retried.
   const key = keys.addressCursorKey(network.id)
-  const { value, modRevision } = readVersioned(store, key)
+  const { value, unchanged } = readVersioned(store, key)
   const operations = [...writeRecord("services", service, before), put(key, value)]
   const shares = service.vips.some((vip) => positionOf(network, vip) !== null) ? [sharesUnchanged(store)] : []
-  return { compare: [{ key, modRevision }, ...shares], operations, result: service }
+  return { compare: [unchanged, ...shares], operations, result: service }
 }
 
 function checkRanges(store: Records, network: NetworkRecord, service: ServiceRecord): void {
@@ -175,13 +175,10 @@ export function removeService(
 /** Returns the changes that delete services. `ServiceSweeper` deletes the records of their members later. */
 export function serviceRemoval(store: Records, services: readonly ServiceRecord[]): Changes {
   const count = changeCount(store, "services", -services.length)
-  const unchanged = ({ id }: ServiceRecord) => {
-    const key = recordKey("services", id)
-    return { key, modRevision: store.get(key)?.modRevision ?? 0 }
-  }
+  const unchanged = services.map(({ id }) => unchangedRecord(store, "services", id))
   const deletions = services.flatMap((each) => deleteRecord("services", each))
   return {
-    compare: [...services.map(unchanged), count.compare],
+    compare: [...unchanged, count.compare],
     operations: [...deletions, count.operation, ...rememberVips(store, services), ...rememberSources(store, services)],
   }
 }

@@ -5,7 +5,6 @@
 import { sleep } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { ClusterState, ChangeBatch } from "../../model/cluster-state.ts"
-import { recordKey } from "../../model/resources.ts"
 import { selectedEndpoints } from "../../model/services/members.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { checkTimeoutMs } from "../../model/services/settings.ts"
@@ -135,8 +134,7 @@ function isChecked(clusterState: ClusterState, service: ServiceRecord): boolean 
 }
 
 function decideNextStage(store: Store, service: ServiceRecord): Decision<null> {
-  const { value, modRevision } = versionedRecord(store, "services", service.id)
+  const { value, unchanged } = versionedRecord(store, "services", service.id)
   if (!Bun.deepEquals(value, service)) return { ...NO_CHANGE, result: null }
-  const compare = [{ key: recordKey("services", service.id), modRevision }]
-  return { compare, operations: writeRecord("services", nextStage(service), service), result: null }
+  return { compare: [unchanged], operations: writeRecord("services", nextStage(service), service), result: null }
 }

@@ -167,10 +167,10 @@ export class ServiceSweeper {
   #dropUnusedKept(services: readonly ServiceRecord[]): Changes {
     const changes: Changes = { compare: [], operations: [] }
     for (const service of services) {
-      const { value, modRevision } = versionedRecord(this.#context.store, "services", service.id)
+      const { value, unchanged } = versionedRecord(this.#context.store, "services", service.id)
       if (!Bun.deepEquals(value, service)) continue
       const kept = usedKept(this.#clusterState(), service)
-      changes.compare.push({ key: recordKey("services", service.id), modRevision })
+      changes.compare.push(unchanged)
       changes.operations.push(
         ...writeRecord("services", { ...service, kept: kept.length > 0 ? kept : undefined }, service),
       )

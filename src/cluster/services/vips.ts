@@ -13,7 +13,7 @@ import type { Operation } from "../../store/store.ts"
 import { requestedAddresses } from "../endpoints/endpoints.ts"
 import { addressOutsideSubnets, addressTaken, stoppedContainer } from "../endpoints/errors.ts"
 import { reservationAt } from "../endpoints/reservations.ts"
-import { put, readVersioned, recordByIndex } from "../records.ts"
+import { put, read, recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
 import { indexOf } from "../indexes.ts"
 import { heldBy } from "./holders.ts"
@@ -30,7 +30,7 @@ export const FORMER_VIPS_MAX = 256
 export function rememberVips(store: Records, removed: readonly ServiceRecord[]): Operation[] {
   return [...Map.groupBy(removed, (each) => each.networkId)].map(([networkId, services]) => {
     const key = keys.formerVipsKey(networkId)
-    const earlier = readVersioned<FormerVips>(store, key).value ?? []
+    const earlier = read<FormerVips>(store, key) ?? []
     const added = services.map(({ name, vips }) => ({ name: foldName(name), vips }))
     const names = new Set(added.map(({ name }) => name))
     const vips = new Set(added.flatMap(({ vips }) => vips))

@@ -12,7 +12,7 @@ import type { Compare } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { Draft, type Records } from "../draft.ts"
 import { changeCount } from "../record-limits.ts"
-import { put, read, readVersioned } from "../records.ts"
+import { put, read, unchangedKey } from "../records.ts"
 import { heldBy } from "../services/holders.ts"
 import type { Decision } from "../transactions.ts"
 import { storedTenant } from "./tenants.ts"
@@ -85,10 +85,9 @@ export function admitEndpoints(
       clusterState().of(name).endpoints.size + added > tenant.maxEndpoints
     )
       throw quotaExceeded(name, tenant.maxEndpoints, "endpoints")
-    const key = keys.lastEndpointKey(name)
-    const { modRevision } = readVersioned(store, key)
-    decision.compare.push(compare, { key, modRevision })
-    decision.operations.push(put(key, modRevision))
+    const unchanged = unchangedKey(store, keys.lastEndpointKey(name))
+    decision.compare.push(compare, unchanged)
+    decision.operations.push(put(unchanged.key, unchanged.modRevision))
   }
   return decision
 }

@@ -10,7 +10,7 @@ import { removeNetwork } from "../networks/removal.ts"
 import { withdrawTenant } from "../nodes/node-access.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { changeCount } from "../record-limits.ts"
-import { allRecords, decode, deleteRecord, put, readVersioned, recordsByIndex, remove } from "../records.ts"
+import { allRecords, decode, deleteRecord, put, recordsByIndex, remove, unchangedKey } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NETWORKS_LOCK, NO_CHANGE, NODES_LOCK, TOKENS_LOCK } from "../transactions.ts"
 import { hasKeys, storedTenant, withoutKeys } from "./tenants.ts"
@@ -94,14 +94,9 @@ function decideRemoval(store: Store, reference: string, force: boolean): Decisio
   const revoked = someRevocations(store, name)
   if (revoked.more) return { compare: [], operations: revoked.operations, result: false }
   const count = changeCount(store, "tenants", -1)
-  const { modRevision } = readVersioned(store, keys.NETWORKS_CURSOR_KEY)
+  const unchanged = unchangedKey(store, keys.NETWORKS_CURSOR_KEY)
   return {
-    compare: [
-      compare,
-      count.compare,
-      { key: keys.NETWORKS_CURSOR_KEY, modRevision },
-      ...(force ? [] : [withoutKeys(name)]),
-    ],
+    compare: [compare, count.compare, unchanged, ...(force ? [] : [withoutKeys(name)])],
     operations: [
       ...revoked.operations,
       ...(force ? [{ op: "deletePrefix", prefix: keys.kvKey(prefix) } as const] : []),

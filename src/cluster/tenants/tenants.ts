@@ -26,9 +26,9 @@ import { NODES_LOCK, tenantLock } from "../transactions.ts"
  */
 export function storedTenant(store: Records, name: string): { tenant: TenantRecord; compare: Compare } {
   const id = foldName(name)
-  const { value: tenant, modRevision } = versionedRecord(store, "tenants", id)
+  const { value: tenant, unchanged } = versionedRecord(store, "tenants", id)
   if (!tenant) throw notFound("tenant", name)
-  return { tenant, compare: { key: recordKey("tenants", id), modRevision } }
+  return { tenant, compare: unchanged }
 }
 
 /**

@@ -19,13 +19,10 @@ export async function saveServerConfig(context: ClusterContext, { nodeId, config
   const key = serverConfigKey(networkId, nodeId)
   await store.barrier()
   return transactions.change([networkLock(networkId)], () => {
-    const { modRevision } = versionedNodeInCluster(store, nodeId)
+    const { unchanged } = versionedNodeInCluster(store, nodeId)
     if (!mayHaveClients(store, networkId, nodeId)) throw notFound("network", networkId)
     if (Bun.deepEquals(read(store, key), config)) return NO_CHANGE
-    const compare = [
-      { key: recordKey("nodes", nodeId), modRevision },
-      { key: recordKey("networks", networkId), exists: true },
-    ]
+    const compare = [unchanged, { key: recordKey("networks", networkId), exists: true }]
     return { compare, operations: [put(key, config)], result: null }
   })
 }
