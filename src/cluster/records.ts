@@ -2,6 +2,7 @@
  * Reads and writes records in the store: JSON in UTF-8. Records were validated when they were written and are not
  * validated again: a node reads tens of thousands of them at its start.
  */
+import { notFound } from "../model/lookup.ts"
 import type { Entry, Operation } from "../store/store.ts"
 import { type Plural, recordKey, type RecordOf, recordsPrefix, resourceOf } from "../model/resources.ts"
 import type { Records } from "./draft.ts"
@@ -79,6 +80,13 @@ export function* allRecords<P extends Plural>(store: Records, plural: P): Genera
 
 export function readRecord<P extends Plural>(store: Records, plural: P, id: string): RecordOf<P> | undefined {
   return read(store, recordKey(plural, id))
+}
+
+/** Reads a record by id. Errors: the resource's error for a missing record, such as network_not_found. */
+export function existingRecord<P extends Plural>(store: Records, plural: P, id: string): RecordOf<P> {
+  const record = readRecord(store, plural, id)
+  if (!record) throw notFound(resourceOf(plural).kind, id)
+  return record
 }
 
 /** Reads a record by id, together with the comparison for a transaction that depends on it. */

@@ -2,6 +2,7 @@
  * Turns the planned steps of an `ovl apply` file into one transaction, using the same decision functions as the single
  * commands.
  */
+import { partRemoval } from "../network-parts.ts"
 import { changeOfFiles, nonEmpty } from "./record-files.ts"
 import type { FileSource } from "../../model/file/apply.ts"
 import { OvlError, SubjectError } from "../../base/errors.ts"
@@ -22,11 +23,11 @@ import { decideRemoval } from "../networks/removal.ts"
 import { decideNetworkUpdate } from "../networks/update.ts"
 import { checkNetworkSpec } from "../networks/validate.ts"
 import { read, writeRecord } from "../records.ts"
-import { decideRoute, newRoute, routeRemoval, routerChange } from "../routing/routes.ts"
-import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
+import { decideRoute, newRoute, routerChange } from "../routing/routes.ts"
+import { decideRule, newRule } from "../rules/rules.ts"
 import { HeldByService } from "../services/holders.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
-import { decideName, nameChange, nameRemoval, newName } from "../dns/names.ts"
+import { decideName, nameChange, newName } from "../dns/names.ts"
 import type { Problem } from "../../model/problem.ts"
 import { updateToMatch } from "../../model/networks/network-settings.ts"
 
@@ -70,9 +71,9 @@ export function* stagesOf(
       .sort((a, b) => fixedAddresses(b) - fixedAddresses(a))
       .map((step) => () => draft.add(naming(step, () => decide(step))))
   const vnis = new Set(steps.flatMap((step) => (step.kind === "network" && step.wanted?.vni) || []))
-  yield* each("rule", ["remove", "replace"], ({ found }) => ruleRemoval(draft, [found!]))
-  yield* each("route", ["remove", "replace"], ({ found }) => routeRemoval(draft, [found!]))
-  yield* each("name", ["remove", "replace"], ({ found }) => nameRemoval(draft, [found!]))
+  yield* each("rule", ["remove", "replace"], ({ found }) => partRemoval(draft, "rules", [found!]))
+  yield* each("route", ["remove", "replace"], ({ found }) => partRemoval(draft, "routes", [found!]))
+  yield* each("name", ["remove", "replace"], ({ found }) => partRemoval(draft, "names", [found!]))
   yield* serviceRemovals(draft, steps)
   yield* each("service", ["update"], release)
   yield* each("network", ["remove", "replace"], (step) => removeNetwork(draft, step))

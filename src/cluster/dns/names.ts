@@ -12,13 +12,13 @@ import {
   NETWORK_NAMES_MAX,
 } from "../../model/dns/settings.ts"
 import { notFound } from "../../model/lookup.ts"
-import { recordKey } from "../../model/resources.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import type { Changes } from "../endpoints/removal.ts"
-import { changeCount, recordsExhausted } from "../record-limits.ts"
-import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
+import { partChange, partCreation } from "../network-parts.ts"
+import { recordsExhausted } from "../record-limits.ts"
+import { readRecord, recordsByIndex } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
 import { type Decision, RULES_LOCK } from "../transactions.ts"
@@ -54,44 +54,19 @@ export function decideName(store: Records, clusterState: ClusterState, record: N
   const { entries } = store.range(keys.ownNamesPrefix(network.id), { limit: NETWORK_NAMES_MAX })
   if (entries.length >= NETWORK_NAMES_MAX)
     throw recordsExhausted("name", `${NETWORK_NAMES_MAX} names`, `network ${network.name}`)
-  const count = changeCount(store, "names", 1)
-  return {
-    compare: [{ key: recordKey("networks", network.id), exists: true }, count.compare],
-    operations: [...writeRecord("names", record), count.operation],
-    result: record,
-  }
+  return partCreation(store, "names", record)
 }
 
 /** Returns the changes that overwrite a stored name, so that no revision lacks the name. Errors: dns_name_invalid. */
 export function nameChange(store: Records, record: NameRecord): Changes {
   checkNameOn(readRecord(store, "networks", record.networkId)!, record)
-  const count = changeCount(store, "names", 0)
-  return { compare: [count.compare], operations: [...writeRecord("names", record), count.operation] }
+  return partChange(store, "names", record)
 }
 
 function nameExists(network: string, present: NameRecord): OvlError {
   return new OvlError("name_exists", `network ${network}: already has the name ${describeName(present)}`, {
     hint: `\`${nameRemovalCommand(network, present.name)}\` removes only that name; \`ovl apply\` changes it in one step`,
   })
-}
-
-/** Removes the name with this id. Errors: name_not_found. */
-export function removeName(
-  { store, transactions }: ClusterContext,
-  { id }: Params<"removeName">,
-): Promise<Answer<"removeName">> {
-  return transactions.change([RULES_LOCK], () => {
-    const record = readRecord(store, "names", id)
-    if (!record) throw notFound("name", id)
-    return { ...nameRemoval(store, [record]), result: null }
-  })
-}
-
-/** Returns the changes that delete names. They compare only the name count, which every change of a name rewrites. */
-export function nameRemoval(store: Records, records: readonly NameRecord[]): Changes {
-  const count = changeCount(store, "names", -records.length)
-  const operations = records.flatMap((each) => deleteRecord("names", each))
-  return { compare: [count.compare], operations: records.length > 0 ? [...operations, count.operation] : [] }
 }
 
 export function namesOn(store: Records, networkId: string): NameRecord[] {

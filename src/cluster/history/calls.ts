@@ -3,11 +3,12 @@ import type { Author } from "../../model/history/change.ts"
 import { applyFile } from "../apply/apply.ts"
 import type { Cluster } from "../cluster.ts"
 import type { ClusterContext } from "../context.ts"
+import { removePart } from "../network-parts.ts"
 import { createNetwork, restoreNetwork } from "../networks/creation.ts"
 import { removeNetwork } from "../networks/removal.ts"
 import { updateNetwork } from "../networks/update.ts"
-import { addRoute, removeRoute } from "../routing/routes.ts"
-import { addRule, removeRule } from "../rules/rules.ts"
+import { addRoute } from "../routing/routes.ts"
+import { addRule } from "../rules/rules.ts"
 import { createService, removeService, updateService } from "../services/services.ts"
 import { removeTenant } from "../tenants/removal.ts"
 import type { GapDetector } from "./gaps.ts"
@@ -15,7 +16,7 @@ import { listHistory, undoOfCall } from "./listing.ts"
 import { RECORDED_CALLS, type RecordedCall } from "./methods.ts"
 import { exportAt } from "./past-file.ts"
 import type { ChangingCall, HistoryRecorder } from "./recorder.ts"
-import { addName, removeName } from "../dns/names.ts"
+import { addName } from "../dns/names.ts"
 
 /**
  * The implementation of a call whose changes are recorded in the history. `undo` returns the command that undoes what
@@ -47,11 +48,11 @@ export function historyCalls(
     updateService: (params) => recorded("updateService", params, updateService),
     removeService: (params) => recorded("removeService", params, removeService),
     addRule: (params) => recorded("addRule", params, addRule),
-    removeRule: (params) => recorded("removeRule", params, removeRule),
+    removeRule: (params) => recorded("removeRule", params, (own, { id }) => removePart(own, "rules", id)),
     addRoute: (params) => recorded("addRoute", params, addRoute),
-    removeRoute: (params) => recorded("removeRoute", params, removeRoute),
+    removeRoute: (params) => recorded("removeRoute", params, (own, { id }) => removePart(own, "routes", id)),
     addName: (params) => recorded("addName", params, addName),
-    removeName: (params) => recorded("removeName", params, removeName),
+    removeName: (params) => recorded("removeName", params, (own, { id }) => removePart(own, "names", id)),
     applyFile: (params) => recorded("applyFile", params, applyFile),
     removeTenant: (params) => recorded("removeTenant", params, removeTenant),
     listHistory: (params) => listHistory(context, gaps, params),

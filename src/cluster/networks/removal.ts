@@ -7,6 +7,7 @@ import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.t
 import { stoppedContainer } from "../endpoints/errors.ts"
 import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/store/keys.ts"
+import { partRemoval } from "../network-parts.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import {
   decode,
@@ -22,8 +23,8 @@ import {
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
 import { rememberCursor } from "./former-cursors.ts"
-import { routeRemoval, routesOn } from "../routing/routes.ts"
-import { hasLastingRules, ruleRemoval, someRulesOn } from "../rules/rules.ts"
+import { routesOn } from "../routing/routes.ts"
+import { hasLastingRules, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
 import {
   networkHasNames,
@@ -37,7 +38,7 @@ import { nodeName } from "../nodes/nodes.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
-import { nameRemoval, namesOn } from "../dns/names.ts"
+import { namesOn } from "../dns/names.ts"
 import { rememberClosings } from "./former-closings.ts"
 import { rememberSettings, settingsRemoval } from "./former-settings.ts"
 
@@ -83,12 +84,12 @@ export function decideRemoval(
   if (!force) refuseIfUsed(network, { endpoints, more: page.more, services }, (nodeId) => nodeName(store, nodeId))
   const reserved = prune && reservationsOn(store, id).find(({ nodeId }) => nodeId !== prune.exceptNode)
   if (reserved) throw networkReserved(network, stoppedContainer(store, reserved))
-  const rules = ruleRemoval(store, someRulesOn(store, id))
+  const rules = partRemoval(store, "rules", someRulesOn(store, id))
   const hasRules = rules.operations.length > 0
-  const routes = routeRemoval(store, routesOn(store, id))
+  const routes = partRemoval(store, "routes", routesOn(store, id))
   const hasRoutes = routes.operations.length > 0
   if (prune && hasRoutes) throw networkHasRoutes(network)
-  const names = nameRemoval(store, namesOn(store, id))
+  const names = partRemoval(store, "names", namesOn(store, id))
   const hasNames = names.operations.length > 0
   if (prune && hasNames) throw networkHasNames(network)
   // A prune keeps a network that has rules or is closed: after `compose down`, the next `compose up` would create the

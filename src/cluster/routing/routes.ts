@@ -9,7 +9,6 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { recordKey } from "../../model/resources.ts"
 import { ROUTE_ID_CHARS, type RouteRecord } from "../../model/routing/route.ts"
 import {
   checkRouteOn,
@@ -23,9 +22,9 @@ import {
 import { mayServe } from "../../model/tenants/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
-import type { Changes } from "../endpoints/removal.ts"
-import { changeCount, recordsExhausted } from "../record-limits.ts"
-import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
+import { partChange, partCreation } from "../network-parts.ts"
+import { recordsExhausted } from "../record-limits.ts"
+import { readRecord, recordsByIndex } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
 import { type Decision, NO_CHANGE, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
@@ -83,16 +82,11 @@ export function decideRoute(store: Records, clusterState: ClusterState, route: R
     return routerChange(store, clusterState, present, route)
   }
   checkRoute(clusterState, network, route)
-  const count = changeCount(store, "routes", 1)
   if (!hasRoom({ store, clusterState, tenant: network.tenant }, "routes", ROUTES_MAX))
     throw recordsExhausted("route", `${ROUTES_MAX} routes`)
   if (routesOn(store, network.id).length >= NETWORK_ROUTES_MAX)
     throw recordsExhausted("route", `${NETWORK_ROUTES_MAX} routes`, `network ${network.name}`)
-  return {
-    compare: [{ key: recordKey("networks", network.id), exists: true }, count.compare],
-    operations: [...writeRecord("routes", route), count.operation],
-    result: route,
-  }
+  return partCreation(store, "routes", route)
 }
 
 /**
@@ -108,8 +102,7 @@ export function routerChange(
   const { origin, otherFiles, created } = present
   const route = { ...wanted, origin, otherFiles, created, updated: wanted.created }
   checkRoute(clusterState, readRecord(store, "networks", route.networkId)!, route)
-  const count = changeCount(store, "routes", 0)
-  return { compare: [count.compare], operations: [...writeRecord("routes", route), count.operation], result: route }
+  return partChange(store, "routes", route)
 }
 
 /** Writes the nodes' names into this node's routes that version 0.4.0 has stored. Call it before removing the node. */
@@ -123,9 +116,7 @@ export async function keepNodeNames(
       const route = readRecord(store, "routes", id)
       if (!route || !lacksNames(route)) return NO_CHANGE
       const nodeNames = nodesOfRoute(clusterState(), route).map(({ name }) => name)
-      const count = changeCount(store, "routes", 0)
-      const operations = [...writeRecord("routes", { ...route, nodeNames }), count.operation]
-      return { compare: [count.compare], operations, result: null }
+      return { ...partChange(store, "routes", { ...route, nodeNames }), result: null }
     })
 }
 
@@ -168,27 +159,6 @@ function routeExists({ name }: NetworkRecord, present: RouteRecord): OvlError {
   return new OvlError("route_exists", `network ${name}: has a route ${describeRoute(present)} by another router`, {
     hint: `\`ovl route rm ${present.id}\` removes it, and its traffic then leaves another way; \`ovl apply\` replaces it without a moment in between`,
   })
-}
-
-/** Removes the route with this id. Errors: route_not_found. */
-export function removeRoute(
-  { store, transactions }: ClusterContext,
-  { id }: Params<"removeRoute">,
-): Promise<Answer<"removeRoute">> {
-  return transactions.change([RULES_LOCK], () => {
-    const route = readRecord(store, "routes", id)
-    if (!route) throw notFound("route", id)
-    return { ...routeRemoval(store, [route]), result: null }
-  })
-}
-
-/**
- * Returns the changes that delete routes. They compare only the route count, which every change of a route rewrites.
- */
-export function routeRemoval(store: Records, routes: readonly RouteRecord[]): Changes {
-  const count = changeCount(store, "routes", -routes.length)
-  const operations = routes.flatMap((each) => deleteRecord("routes", each))
-  return { compare: [count.compare], operations: routes.length > 0 ? [...operations, count.operation] : [] }
 }
 
 export function routesOn(store: Records, networkId: string): RouteRecord[] {

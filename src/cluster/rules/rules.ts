@@ -4,7 +4,6 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
-import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
 import {
   NETWORK_RULES_MAX,
@@ -17,9 +16,9 @@ import {
 } from "../../model/rules/settings.ts"
 import { DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
-import type { Changes } from "../endpoints/removal.ts"
+import { partCreation } from "../network-parts.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
-import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
+import { readRecord, recordsByIndex } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
 import { type Decision, NETWORKS_LOCK, NO_CHANGE, RULES_LOCK } from "../transactions.ts"
@@ -73,38 +72,14 @@ export function decideRule(store: Records, clusterState: ClusterState, rule: Rul
   if (!network) throw notFound("network", rule.networkId)
   const present = readRecord(store, "rules", rule.id)
   if (present) return { compare: [], operations: [], result: present }
-  const count = changeCount(store, "rules", 1)
   if (!hasRoom({ store, clusterState, tenant: network.tenant }, "rules", RULES_MAX))
     throw recordsExhausted("rule", `${RULES_MAX} rules`)
   const totals = indexOf(store, RuleTotals)
-  if (count.value > NETWORK_RULES_MAX && totals.rulesOn(network.id) >= NETWORK_RULES_MAX)
+  if (changeCount(store, "rules", 1).value > NETWORK_RULES_MAX && totals.rulesOn(network.id) >= NETWORK_RULES_MAX)
     throw recordsExhausted("rule", `${NETWORK_RULES_MAX} rules`, `network ${network.name}`)
   if (network.tenant !== DEFAULT_TENANT && totals.portsOn(network.id) + portsOf(rule) > TENANT_RULE_PORTS_MAX)
     throw recordsExhausted("rule", `${TENANT_RULE_PORTS_MAX} ports and ranges in its rules`, `network ${network.name}`)
-  return {
-    compare: [{ key: recordKey("networks", network.id), exists: true }, count.compare],
-    operations: [...writeRecord("rules", rule), count.operation],
-    result: rule,
-  }
-}
-
-/** Removes the rule with this id. Errors: rule_not_found. */
-export function removeRule(
-  { store, transactions }: ClusterContext,
-  { id }: Params<"removeRule">,
-): Promise<Answer<"removeRule">> {
-  return transactions.change([RULES_LOCK], () => {
-    const rule = readRecord(store, "rules", id)
-    if (!rule) throw notFound("rule", id)
-    return { ...ruleRemoval(store, [rule]), result: null }
-  })
-}
-
-/** Returns the changes that delete rules. They compare only the rule count, which every change of a rule rewrites. */
-export function ruleRemoval(store: Records, rules: readonly RuleRecord[]): Changes {
-  const count = changeCount(store, "rules", -rules.length)
-  const operations = rules.flatMap((each) => deleteRecord("rules", each))
-  return { compare: [count.compare], operations: rules.length > 0 ? [...operations, count.operation] : [] }
+  return partCreation(store, "rules", rule)
 }
 
 /** Returns as many of a network's rules as one transaction can remove. */

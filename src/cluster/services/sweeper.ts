@@ -17,13 +17,13 @@ import { STAGES } from "../../model/services/stages.ts"
 import type { ClusterContext } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { reservationsOn } from "../endpoints/reservations.ts"
+import { partRemoval } from "../network-parts.ts"
 import { remove, versionedRecord, writeRecord } from "../records.ts"
 import { NO_CHANGE, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { HeldByService } from "./holders.ts"
 import { decideChanges } from "./members.ts"
 import { serviceRemoval } from "./services.ts"
 import { hasRuleEnded } from "../../model/rules/from-labels.ts"
-import { ruleRemoval } from "../rules/rules.ts"
 
 /**
  * The delay before unneeded service and member records are removed. Changes within this time share one search for them,
@@ -114,7 +114,7 @@ export class ServiceSweeper {
 
   #sweepRules(): Promise<boolean> {
     const rules = () => this.#clusterState().records("rules")
-    return this.#changeEach(rules, hasRuleEnded, (ended) => ruleRemoval(this.#context.store, ended))
+    return this.#changeEach(rules, hasRuleEnded, (ended) => partRemoval(this.#context.store, "rules", ended))
   }
 
   close(): void {
