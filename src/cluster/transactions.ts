@@ -43,7 +43,12 @@ export interface Decision<T> {
 
 type Decide<T> = () => Decision<T> | Promise<Decision<T>>
 
-export const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
+export const NO_CHANGE = noChange(null)
+
+/** A decision that writes nothing, and has a result. */
+export function noChange<T>(result: T): Decision<T> {
+  return { compare: [], operations: [], result }
+}
 
 /** Commits like `Store.transact`, and may add operations of its own. */
 type Commit = (transaction: Transaction) => Promise<TransactionResult>

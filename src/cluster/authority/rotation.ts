@@ -18,7 +18,7 @@ import { clusterAuthority, validTokens } from "../nodes/tokens.ts"
 import { nodesInCluster } from "../nodes/tunnels.ts"
 import { put, read, readRecord, remove, versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { type Decision, NO_CHANGE, NODES_LOCK, TOKENS_LOCK } from "../transactions.ts"
+import { type Decision, NO_CHANGE, noChange, NODES_LOCK, TOKENS_LOCK } from "../transactions.ts"
 import { ROLL_CALL_MS } from "./methods.ts"
 import { isLeftOut, nodeKeyOf, recordedKey, writeNodeKey } from "./node-keys.ts"
 
@@ -76,8 +76,7 @@ function decideStart(
   const { store, clock, random } = context
   const { staying, leaving } = divideNodes(context, without)
   const { value: running, unchanged } = versionedRecord(store, "rotations", ROTATION_ID)
-  if (running && leaving.every((node) => isLeftOut(store, node)))
-    return { ...NO_CHANGE, result: { tokens: 0, from: running.from } }
+  if (running && leaving.every((node) => isLeftOut(store, node))) return noChange({ tokens: 0, from: running.from })
   const absent = running ? [] : staying.filter((node) => silent.has(node.id) || recordedKey(store, node) === null)
   if (absent.length > 0) throw nodesAbsent(absent, leaving)
   const servers = staying.filter(({ role }) => role === "server")

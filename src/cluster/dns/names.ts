@@ -11,17 +11,16 @@ import {
   nameSettings,
   NETWORK_NAMES_MAX,
 } from "../../model/dns/settings.ts"
-import { notFound } from "../../model/lookup.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { partChange, partCreation } from "../network-parts.ts"
 import { recordsExhausted } from "../record-limits.ts"
-import { readRecord, recordsByIndex } from "../records.ts"
+import { existingRecord, readRecord, recordsByIndex } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, RULES_LOCK } from "../transactions.ts"
+import { type Decision, noChange, RULES_LOCK } from "../transactions.ts"
 
 /** Builds a name's record. Its id is a hash of the network and the name, so a network has each name only once. */
 export function newName(networkId: string, settings: NameSettings, created: string): NameRecord {
@@ -43,11 +42,10 @@ export async function addName(
 }
 
 export function decideName(store: Records, clusterState: ClusterState, record: NameRecord): Decision<NameRecord> {
-  const network = readRecord(store, "networks", record.networkId)
-  if (!network) throw notFound("network", record.networkId)
+  const network = existingRecord(store, "networks", record.networkId)
   const present = readRecord(store, "names", record.id)
   if (present && describeName(present) !== describeName(record)) throw nameExists(network.name, present)
-  if (present) return { compare: [], operations: [], result: present }
+  if (present) return noChange(present)
   checkNameOn(network, record)
   if (!hasRoom({ store, clusterState, tenant: network.tenant }, "names", NAMES_MAX))
     throw recordsExhausted("name", `${NAMES_MAX} names`)

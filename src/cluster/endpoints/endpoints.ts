@@ -12,7 +12,7 @@ import { servesNetwork } from "../nodes/nodes.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { put, remove, readRecord, versionedRecord, writeRecord } from "../records.ts"
+import { existingRecord, put, readRecord, remove, unchangedRecord, writeRecord } from "../records.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/store/keys.ts"
 import {
@@ -160,12 +160,11 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
   const compare: Compare[] = []
   const operations: Operation[] = []
   for (const [id, changes] of Map.groupBy(updates, (update) => update.id)) {
-    const { value: endpoint, unchanged } = versionedRecord(store, "endpoints", id)
-    if (!endpoint) throw notFound("endpoint", id)
+    const endpoint = existingRecord(store, "endpoints", id)
     const changed = changes.reduce(applyUpdate, endpoint)
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
     checkRouterChange(store, endpoint, changed)
-    compare.push(unchanged)
+    compare.push(unchangedRecord(store, "endpoints", id))
     if (changed.mac !== endpoint.mac) compare.push(...claimMac(store, changed))
     operations.push(...writeRecord("endpoints", changed, endpoint))
     if (changed.ports === endpoint.ports) continue

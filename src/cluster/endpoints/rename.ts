@@ -17,11 +17,10 @@ import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type Decision, endpointLock, networkLock, NO_CHANGE } from "../transactions.ts"
-import { put, readRecord, readVersioned, remove, versionedRecord, writeRecord } from "../records.ts"
+import { existingRecord, put, readRecord, readVersioned, remove, unchangedRecord, writeRecord } from "../records.ts"
 import { checkRouterChange } from "../routing/router-claims.ts"
 import { nameTaken } from "./errors.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
-import { notFound } from "../../model/lookup.ts"
 
 /** The new names of an endpoint. The aliases, labels and health replace the previous values. */
 export interface EndpointNames extends AliasFields, LabelsAndHealth {
@@ -64,8 +63,7 @@ export async function renameEndpoint(context: ClusterContext, names: EndpointNam
 
 function decideRename(store: Store, names: EndpointNames): Decision<null> {
   const { id, workload } = names
-  const { value: endpoint, unchanged } = versionedRecord(store, "endpoints", id)
-  if (!endpoint) throw notFound("endpoint", id)
+  const endpoint = existingRecord(store, "endpoints", id)
   const reservation = reservationOf(store, tenantOf(endpoint), workload)
   const others = reservation.record.endpointIds.filter((each) => each !== id).map((each) => endpointRecord(store, each))
   const foreign = others.find(({ nodeId, origin }) => nodeId !== endpoint.nodeId || origin !== endpoint.origin)
@@ -78,7 +76,7 @@ function decideRename(store: Store, names: EndpointNames): Decision<null> {
   if (renamed === endpoint) return NO_CHANGE
   checkRouterChange(store, endpoint, renamed)
   const decision: Decision<null> = {
-    compare: [unchanged, reservation.unchanged],
+    compare: [unchangedRecord(store, "endpoints", id), reservation.unchanged],
     operations: writeRecord("endpoints", renamed, endpoint),
     result: null,
   }

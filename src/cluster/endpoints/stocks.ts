@@ -17,7 +17,7 @@ import { versionedNodeInCluster } from "../nodes/nodes.ts"
 import { put, unchangedKey, unchangedRecord, writeRecord } from "../records.ts"
 import type { RequestCalls } from "../requests/adapter.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { type Decision, NO_CHANGE, NODES_LOCK } from "../transactions.ts"
+import { type Decision, NO_CHANGE, noChange, NODES_LOCK } from "../transactions.ts"
 
 /** How long the leader waits for nodes to give addresses up. The caller of the refused request waits 3 s. */
 const RELEASE_WAIT_MS = 2_000
@@ -33,7 +33,7 @@ export async function claimShare(
     const isValid = !share || (share.slot < share.slots && Object.keys(share.depths).length <= SHARE_ENTRIES_MAX)
     // A node that is limited to tenants is not trusted with the shares of others.
     const isFree = !share || isGrantable(share, others, isHeld && !node.tenants)
-    if (!isValid || !isFree || serial !== (node.stock?.serial ?? 0)) return { ...NO_CHANGE, result: false }
+    if (!isValid || !isFree || serial !== (node.stock?.serial ?? 0)) return noChange(false)
     return { ...stockChanges(store, [node], () => ({ share })), result: true }
   })
   return { isGranted, revision }

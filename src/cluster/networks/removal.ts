@@ -13,12 +13,13 @@ import {
   decode,
   deleteRecord,
   entriesWithPrefix,
+  existingRecord,
   put,
   readRecord,
   readVersioned,
   remove,
   unchangedKey,
-  versionedRecord,
+  unchangedRecord,
 } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
@@ -35,7 +36,6 @@ import {
   refuseIfUsed,
 } from "./errors.ts"
 import { nodeName } from "../nodes/nodes.ts"
-import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
 import { namesOn } from "../dns/names.ts"
@@ -72,8 +72,7 @@ export function decideRemoval(
   store: Records,
   { id, force, prune }: Params<"removeNetwork">,
 ): Decision<"removed" | "more"> {
-  const { value: network, unchanged } = versionedRecord(store, "networks", id)
-  if (!network) throw notFound("network", id)
+  const network = existingRecord(store, "networks", id)
   // The address index lists all endpoints, because each has an address of every family of the network. On a network
   // without a subnet, the MAC index lists them instead.
   const index = hasNoSubnet(network) ? keys.macsPrefix(id) : keys.addressesPrefix(id)
@@ -104,7 +103,7 @@ export function decideRemoval(
   const first = removableAtOnce(endpoints)
   const more = page.more || first.length < endpoints.length || (hasRoutes && endpoints.length > 0)
   const emptied = removal(store, first, more ? [] : [id])
-  const compare: Compare[] = [unchanged, ...emptied.compare]
+  const compare: Compare[] = [unchangedRecord(store, "networks", id), ...emptied.compare]
   if (more) return { compare, operations: emptied.operations, result: "more" }
   // Routes are removed after the endpoints, whose packets would otherwise take another route in between.
   if (hasRoutes) return { ...routes, result: "more" }

@@ -3,12 +3,11 @@ import { OvlError } from "../../base/errors.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../model/labels.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Records } from "../draft.ts"
-import { notFound } from "../../model/lookup.ts"
 import { updatedNetwork } from "../../model/networks/network-settings.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
-import { readRecord, versionedRecord } from "../records.ts"
+import { existingRecord, readRecord, unchangedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { type Decision, NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
+import { type Decision, NETWORKS_LOCK, noChange, NODES_LOCK } from "../transactions.ts"
 import { networkOperations } from "./creation.ts"
 import { checkLabels } from "./validate.ts"
 import { checkConsulPrefix } from "../../model/networks/consul-access.ts"
@@ -44,16 +43,15 @@ export function decideNetworkUpdate(
   { id, ...update }: Params<"updateNetwork">,
   updated: string,
 ): Decision<NetworkRecord> {
-  const { value: before, unchanged } = versionedRecord(store, "networks", id)
-  if (!before) throw notFound("network", id)
+  const before = existingRecord(store, "networks", id)
   const changed = updatedNetwork(before, update)
-  if (Bun.deepEquals(changed, before)) return { compare: [], operations: [], result: before }
+  if (Bun.deepEquals(changed, before)) return noChange(before)
   checkLabels(changed)
   const { kvPrefix } = clusterRecord(store)
   checkConsulPrefix(changed, kvPrefix)
   const network = { ...changed, updated }
   const operations = networkOperations(kvPrefix, network)
-  const decision = { compare: [unchanged], operations, result: network }
+  const decision = { compare: [unchangedRecord(store, "networks", id)], operations, result: network }
   const newOption = newOptionOf(network)
   return newOption ? withRaisedVersion(store, newOption, decision) : decision
 }

@@ -14,7 +14,7 @@ import { put, recordsByIndex, writeRecord } from "../records.ts"
 import { removeAllEntries } from "../registry/stored-entries.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { storedTenants } from "../tenants/tenants.ts"
-import { clusterStateRevision, type Decision, NO_CHANGE, NODES_LOCK } from "../transactions.ts"
+import { clusterStateRevision, type Decision, NO_CHANGE, noChange, NODES_LOCK } from "../transactions.ts"
 import { claimOfKnownNode } from "./address-claims.ts"
 import { limitedNode } from "./errors.ts"
 import { nodeRecords } from "./node-records.ts"
@@ -61,7 +61,7 @@ function decideTenants(store: Store, id: string, tenants: string[] | null): Deci
   const { node: before, unchanged } = versionedNodeInCluster(store, id)
   const { tenants: _, ...admin } = before
   const wanted: NodeRecord = tenants ? { ...admin, tenants: storedTenants(store, tenants).names } : admin
-  if (Bun.deepEquals(wanted.tenants, before.tenants)) return { compare: [], operations: [], result: before }
+  if (Bun.deepEquals(wanted.tenants, before.tenants)) return noChange(before)
   const existing = checkLimits(store, wanted)
   const { node, compare, operations } = claimOfKnownNode(store, before, wanted, false)
   return {

@@ -8,15 +8,23 @@ import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.t
 import { removeReservations } from "../endpoints/reservations.ts"
 import { removeTakeovers } from "../endpoints/takeover.ts"
 import * as keys from "../../model/store/keys.ts"
-import { clusterStateRevision, type Decision, networkLock, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { decode, read, readRecord, remove, versionedRecord, writeRecord } from "../records.ts"
+import { clusterStateRevision, type Decision, networkLock, NO_CHANGE, noChange, NODES_LOCK } from "../transactions.ts"
+import {
+  decode,
+  existingRecord,
+  read,
+  readRecord,
+  remove,
+  unchangedRecord,
+  versionedRecord,
+  writeRecord,
+} from "../records.ts"
 import { removeAllEntries } from "../registry/stored-entries.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft } from "../servers/raft-removal.ts"
 import { ignoreUnknownLease } from "./heartbeat.ts"
 import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
-import { notFound } from "../../model/lookup.ts"
 import { removeUnusedServerConfigs } from "../wireguard/server-configs.ts"
 import { keepNodeNames } from "../routing/routes.ts"
 
@@ -50,13 +58,12 @@ export async function removeNode(
 }
 
 function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
-  const { value: node, unchanged } = versionedRecord(store, "nodes", id)
-  if (!node) throw notFound("node", id)
-  if (node.state === "left") return { compare: [], operations: [], result: node }
+  const node = existingRecord(store, "nodes", id)
+  if (node.state === "left") return noChange(node)
   checkNotLastServer(store, node)
   const left: NodeRecord = { ...node, state: "left", voter: false, tunnel: undefined, stock: undefined }
   return {
-    compare: [unchanged],
+    compare: [unchangedRecord(store, "nodes", id)],
     operations: [
       ...writeRecord("nodes", left, node),
       ...[keys.aliveKey(id), keys.nodeAccessKey(id), keys.nodeKeyKey(id), keys.hostRangesKey(id)].map(remove),

@@ -18,7 +18,7 @@ import {
   type Unchanged,
   writeRecord,
 } from "../records.ts"
-import type { Decision } from "../transactions.ts"
+import { type Decision, noChange } from "../transactions.ts"
 
 export const registryLock = (nodeId: string): string => `registry/${nodeId}`
 
@@ -122,7 +122,7 @@ export async function removeAllEntries(
 ): Promise<number> {
   for (;;) {
     const { result: isDone, revision } = await transactions.run([registryLock(owner.id), ...locks], () => {
-      if (!store.get(entriesVersionKey(owner.id))) return { compare: [], operations: [], result: true }
+      if (!store.get(entriesVersionKey(owner.id))) return noChange(true)
       const stored = new StoredEntries(store, owner)
       const draft = removalOfSome(store, owner, new Entries(stored))
       const isLast = !draft.isFull

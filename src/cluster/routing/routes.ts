@@ -7,7 +7,6 @@ import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { isRouterEndpoint } from "../../model/endpoints/endpoint-kind.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import * as keys from "../../model/store/keys.ts"
-import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { ROUTE_ID_CHARS, type RouteRecord } from "../../model/routing/route.ts"
 import {
@@ -24,10 +23,10 @@ import { type ClusterContext, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import { partChange, partCreation } from "../network-parts.ts"
 import { recordsExhausted } from "../record-limits.ts"
-import { readRecord, recordsByIndex } from "../records.ts"
+import { existingRecord, readRecord, recordsByIndex } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, NO_CHANGE, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import { type Decision, NO_CHANGE, noChange, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
 import { checkRouters } from "./router-networks.ts"
 import { namesSameNodes, nodesOfRoute } from "../../model/routing/route-nodes.ts"
 
@@ -72,10 +71,9 @@ export async function addRoute(
 }
 
 export function decideRoute(store: Records, clusterState: ClusterState, route: RouteRecord): Decision<RouteRecord> {
-  const network = readRecord(store, "networks", route.networkId)
-  if (!network) throw notFound("network", route.networkId)
+  const network = existingRecord(store, "networks", route.networkId)
   const present = readRecord(store, "routes", route.id)
-  if (present && hasSameRouter(present, route)) return { compare: [], operations: [], result: present }
+  if (present && hasSameRouter(present, route)) return noChange(present)
   if (present) {
     const isRebound = present.device === route.device && namesSameNodes(clusterState, present, route.nodeIds ?? [])
     if (!isRebound) throw routeExists(network, present)

@@ -3,7 +3,6 @@ import { createHash } from "node:crypto"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import * as keys from "../../model/store/keys.ts"
-import { notFound } from "../../model/lookup.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
 import {
   NETWORK_RULES_MAX,
@@ -18,10 +17,10 @@ import { DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import { partCreation } from "../network-parts.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
-import { readRecord, recordsByIndex } from "../records.ts"
+import { existingRecord, readRecord, recordsByIndex } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, NETWORKS_LOCK, NO_CHANGE, RULES_LOCK } from "../transactions.ts"
+import { type Decision, NETWORKS_LOCK, noChange, RULES_LOCK } from "../transactions.ts"
 import type { Records } from "../draft.ts"
 import { indexOf } from "../indexes.ts"
 import { RuleTotals } from "./rule-totals.ts"
@@ -53,25 +52,23 @@ export async function addLabelRules(
   { store, clusterState, transactions, clock }: ClusterContext,
   { id }: Params<"addLabelRules">,
 ): Promise<Answer<"addLabelRules">> {
-  const endpoint = readRecord(store, "endpoints", id)
-  if (!endpoint) throw notFound("endpoint", id)
+  const endpoint = existingRecord(store, "endpoints", id)
   for (const settings of rulesOfLabels(endpoint.labels).rules) {
     const rule: RuleRecord = { ...newRule(endpoint.networkId, settings, timestamp(clock)), fromLabels: true }
     // NETWORKS_LOCK keeps the network from forbidding labels between the check and the commit.
     await transactions.run([NETWORKS_LOCK, RULES_LOCK], () =>
       readRecord(store, "networks", rule.networkId)?.labelRules
         ? decideRule(store, clusterState(), rule)
-        : { ...NO_CHANGE, result: rule },
+        : noChange(rule),
     )
   }
   return { revision: store.revision }
 }
 
 export function decideRule(store: Records, clusterState: ClusterState, rule: RuleRecord): Decision<RuleRecord> {
-  const network = readRecord(store, "networks", rule.networkId)
-  if (!network) throw notFound("network", rule.networkId)
+  const network = existingRecord(store, "networks", rule.networkId)
   const present = readRecord(store, "rules", rule.id)
-  if (present) return { compare: [], operations: [], result: present }
+  if (present) return noChange(present)
   if (!hasRoom({ store, clusterState, tenant: network.tenant }, "rules", RULES_MAX))
     throw recordsExhausted("rule", `${RULES_MAX} rules`)
   const totals = indexOf(store, RuleTotals)

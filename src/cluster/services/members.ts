@@ -10,7 +10,7 @@ import type { ClusterContext } from "../context.ts"
 import { versionedNodeInCluster } from "../nodes/nodes.ts"
 import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { type Decision, endpointLock, NODES_LOCK } from "../transactions.ts"
+import { type Decision, endpointLock, noChange, NODES_LOCK } from "../transactions.ts"
 
 type MemberChange = Pick<MemberRecord, "serviceId" | "endpointId" | "result" | "draining" | "unreachable">
 
@@ -52,7 +52,7 @@ export function drainNode(
 }
 
 export function decideChanges(store: Store, changes: readonly MemberChange[]): Decision<null> {
-  const decision: Decision<null> = { compare: [], operations: [], result: null }
+  const decision: Decision<null> = noChange(null)
   for (const change of changes) {
     const endpoint = readRecord(store, "endpoints", change.endpointId)
     if (!endpoint || readRecord(store, "services", change.serviceId)?.networkId !== endpoint.networkId) continue

@@ -4,7 +4,6 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import * as keys from "../../model/store/keys.ts"
-import { notFound } from "../../model/lookup.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
@@ -23,6 +22,7 @@ import { indexOf } from "../indexes.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import {
   deleteRecord,
+  existingRecord,
   type NewFields,
   put,
   readRecord,
@@ -30,12 +30,11 @@ import {
   recordByIndex,
   recordsByIndex,
   unchangedRecord,
-  versionedRecord,
   writeRecord,
 } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { admitRecord, hasRoom } from "../tenants/quotas.ts"
-import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
+import { type Decision, networkLock, noChange, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { rememberSources, takeSources } from "./former-sources.ts"
 import { heldBy } from "./holders.ts"
 import { ServiceRanges } from "./port-indexes.ts"
@@ -79,7 +78,7 @@ export function decideService(
   request: ServiceUpdate,
 ): Decision<ServiceRecord> {
   const key = keys.serviceNameKey(service.networkId, service.name)
-  const network = networkOf(store, service)
+  const network = existingRecord(store, "networks", service.networkId)
   const holder = recordByIndex(store, "services", key)
   if (holder) throw heldBy(holder, nameTaken(service.name, network))
   const added = { store, clusterState, tenant: network.tenant }
@@ -118,14 +117,12 @@ export function decideServiceUpdate(
   { id, ...request }: Params<"updateService">,
   updated: string,
 ): Decision<ServiceRecord> {
-  const { value: before, unchanged } = versionedRecord(store, "services", id)
-  if (!before) throw notFound("service", id)
+  const before = existingRecord(store, "services", id)
   const settings = changedSettings(before.name, before, request)
   const changed = { ...before, ...settings, kept: keptAfter(before, settings.select, request.keepConnections), updated }
   const decision = decideWrite(store, staged(before, changed), request, before)
-  if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
-    return { compare: [], operations: [], result: before }
-  return { ...decision, compare: [...decision.compare, unchanged] }
+  if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before)) return noChange(before)
+  return { ...decision, compare: [...decision.compare, unchangedRecord(store, "services", id)] }
 }
 
 function decideWrite(
@@ -134,7 +131,7 @@ function decideWrite(
   request: ServiceUpdate,
   before?: ServiceRecord,
 ): Decision<ServiceRecord> {
-  const network = networkOf(store, wanted)
+  const network = existingRecord(store, "networks", wanted.networkId)
   if (hasNoSubnet(network))
     throw serviceInvalid(`service ${wanted.name}`, `network ${network.name} has no subnet`, "choose another network")
   checkRanges(store, network, wanted)
@@ -166,8 +163,7 @@ export function removeService(
   { id }: Params<"removeService">,
 ): Promise<Answer<"removeService">> {
   return transactions.change(locksOf(store, id), () => {
-    const service = readRecord(store, "services", id)
-    if (!service) throw notFound("service", id)
+    const service = existingRecord(store, "services", id)
     return { ...serviceRemoval(store, [service]), result: null }
   })
 }
@@ -191,12 +187,6 @@ export function someServicesOn(store: Records, networkId: string): ServiceRecord
 export function locksOf(store: Records, id: string): string[] {
   const service = readRecord(store, "services", id)
   return service ? [SERVICES_LOCK, networkLock(service.networkId)] : [SERVICES_LOCK]
-}
-
-function networkOf(store: Records, { networkId }: ServiceRecord): NetworkRecord {
-  const network = readRecord(store, "networks", networkId)
-  if (!network) throw notFound("network", networkId)
-  return network
 }
 
 function nameTaken(name: string, network: NetworkRecord): OvlError {

@@ -135,6 +135,6 @@ function isChecked(clusterState: ClusterState, service: ServiceRecord): boolean 
 
 function decideNextStage(store: Store, service: ServiceRecord): Decision<null> {
   const { value, unchanged } = versionedRecord(store, "services", service.id)
-  if (!Bun.deepEquals(value, service)) return { ...NO_CHANGE, result: null }
+  if (!Bun.deepEquals(value, service)) return NO_CHANGE
   return { compare: [unchanged], operations: writeRecord("services", nextStage(service), service), result: null }
 }

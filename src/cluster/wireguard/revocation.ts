@@ -6,7 +6,7 @@ import { removal } from "../endpoints/removal.ts"
 import { hasRoomFor, takeoverLocks, takeoverRecords } from "../endpoints/takeover.ts"
 import { readRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
-import { NO_CHANGE } from "../transactions.ts"
+import { noChange } from "../transactions.ts"
 import type { Records } from "../draft.ts"
 import type { EndpointSpec } from "../rpc/schemas.ts"
 
@@ -19,7 +19,7 @@ export async function revokeClient({ store, transactions, clock }: ClusterContex
   const existing = () => [readRecord(store, "endpoints", id)].filter((each) => each !== undefined)
   const { revision, result } = await transactions.run(takeoverLocks({ endpoints: existing() }), () => {
     const endpoints = existing()
-    if (endpoints.length === 0) return { ...NO_CHANGE, result: { lacksTakeover: false } }
+    if (endpoints.length === 0) return noChange({ lacksTakeover: false })
     if (!endpoints.every(isWireguardClient)) throw new OvlError("forbidden", `endpoint ${id}: not a WireGuard client`)
     const { compare, operations } = removal(store, endpoints)
     const records = takeoverRecords(store, { endpoints, reservations: [], by }, timestamp(clock))
