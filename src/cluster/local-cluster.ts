@@ -1,5 +1,6 @@
 /** The server-side implementation of `Cluster`, on top of the store. */
 import type { Clock } from "../base/clock.ts"
+import { dropOldest } from "../base/drop-oldest.ts"
 import type { OvlError } from "../base/errors.ts"
 import { SharedTasks } from "../base/keyed-queue.ts"
 import type { Log } from "../base/log.ts"
@@ -176,7 +177,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   })
   const removed = new Set<string>()
   const sessions = new SessionInvalidator({ store, replication, clock, log })
-  const sweeper = new ServiceSweeper(context, clusterState)
+  const sweeper = new ServiceSweeper(context)
   const stager = new ServiceStager(context, convergence)
   const rotation = rotationDriver(context)
   const tokenUses = new TokenUses(context, options.openUsesFile)
@@ -222,7 +223,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       const applied = overHolders(() => recorded.applyFile(params), dryRun)
       return applied.then((answer) => sweeper.withRulesSwept(answer))
     },
-    awaitChange: (params) => awaitChange(context, { clusterState, convergence }, params),
+    awaitChange: (params) => awaitChange(context, convergence, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
       const lagging = await convergence.wait(networkIds, revision, timeoutMs, (id) => id === requester)
@@ -280,66 +281,80 @@ function storedCalls(context: ClusterContext) {
   // The command and the election that it causes both complete a recovery, and would remove the same nodes at once.
   const recoveries = new SharedTasks<void>()
   return {
-    updateEndpoints: (updates) => updateEndpoints(context, updates),
-    removeEndpoints: (ids) => removeEndpoints(context, ids),
-    renameEndpoint: (names) => renameEndpoint(context, names),
-    freeEndpoints: (params) => freeEndpoints(context, params),
-    acknowledgeTakeovers: (params) => acknowledgeTakeovers(context, params),
-    saveServerConfig: (params) => saveServerConfig(context, params),
-    loadServerConfig: (params) => loadServerConfig(context, params),
-    revokeClient: (params) => revokeClient(context, params),
-    reserveAddresses: (params) => reserveAddresses(context, params),
-    claimShare: (params) => claimShare(context, params),
-    listReservations: (params) => listReservations(context, params),
-    addLabelRules: (params) => addLabelRules(context, params),
-    reportChecks: (reports) => reportChecks(context, reports),
-    drainMember: (params) => drainMember(context, params),
-    drainNode: (params) => drainNode(context, params),
-    updateNode: (params) => updateNode(context, params),
-    reportRanges: (params) => reportRanges(context, params),
-    keptSettings: (params) => keptSettings(context, params),
-    forgetSettings: (params) => forgetSettings(context, params),
+    ...withContext(context, {
+      updateEndpoints,
+      removeEndpoints,
+      renameEndpoint,
+      freeEndpoints,
+      acknowledgeTakeovers,
+      saveServerConfig,
+      loadServerConfig,
+      revokeClient,
+      reserveAddresses,
+      claimShare,
+      listReservations,
+      addLabelRules,
+      reportChecks,
+      drainMember,
+      drainNode,
+      updateNode,
+      reportRanges,
+      keptSettings,
+      forgetSettings,
+      setNodeAccess,
+      promoteNode,
+      demoteNode,
+      certifyDemoted,
+      updateTunnel,
+      requestKeyRotation,
+      setSecureByDefault,
+      removeNode,
+      transferLeader,
+      removeServer,
+      localRaftView,
+      recoveryPreview,
+      reportLoss,
+      acceptLoss,
+      rotationProgress,
+      reportKey,
+      renewCertificate,
+      createTenant,
+      updateTenant,
+      tenantUsage,
+      join,
+    }),
     chooseSubnet: async (query) =>
       chooseSubnet(query, usedRanges(context.store, context.clusterState(), DEFAULT_TENANT)),
-    setNodeAccess: (params) => setNodeAccess(context, params),
-    promoteNode: (params) => promoteNode(context, params),
-    demoteNode: (params) => demoteNode(context, params),
-    certifyDemoted: (params) => certifyDemoted(context, params),
-    updateTunnel: (params) => updateTunnel(context, params),
-    requestKeyRotation: (params) => requestKeyRotation(context, params),
-    setSecureByDefault: (params) => setSecureByDefault(context, params),
     sourceAddress: async () => ({ address: null }),
-    removeNode: (params) => removeNode(context, params),
     raft: () => currentRaftView(context),
     probeStore: ({ maxAgeMs }) => writeProbe.confirm(maxAgeMs),
-    transferLeader: (params) => transferLeader(context, params),
-    removeServer: (params) => removeServer(context, params),
-    localRaftView: () => localRaftView(context),
-    recoveryPreview: () => recoveryPreview(context),
     completeRecovery: (epoch) => recoveries.run(String(epoch), () => completeRecovery(context, epoch)),
-    reportLoss: (params) => reportLoss(context, params),
-    acceptLoss: () => acceptLoss(context),
-    rotationProgress: () => rotationProgress(context),
-    reportKey: (params) => reportKey(context, params),
-    renewCertificate: (params) => renewCertificate(context, params),
     recordBackup: (backup) => recordBackup(context.store, backup),
     leaderTime: async () => ({ now: context.clock.now() }),
     proveToken: async (credentials) => proveToken(context, credentials),
     removeToken: ({ id }) => removeToken(context, id),
-    createTenant: (spec) => createTenant(context, spec),
-    updateTenant: (spec) => updateTenant(context, spec),
-    tenantUsage: (params) => tenantUsage(context, params),
-    join: (request) => join(context, request),
   } satisfies Partial<LocalCluster>
+}
+
+type WithContext<Calls> = {
+  [Name in keyof Calls]: Calls[Name] extends (context: ClusterContext, ...params: infer Params) => infer Answer
+    ? (...params: Params) => Answer
+    : never
+}
+
+/** Binds the first parameter of each call to the context. */
+function withContext<Calls extends Record<string, (context: ClusterContext, params: never) => unknown>>(
+  context: ClusterContext,
+  calls: Calls,
+): WithContext<Calls> {
+  const bound = Object.entries(calls).map(([name, call]) => [name, (params: never) => call(context, params)])
+  return Object.fromEntries(bound)
 }
 
 /** Keeps the ids of the nodes that were removed last. Ids are never reused. */
 function rememberRemoved(removed: Set<string>, { changes }: ChangeBatch): void {
-  for (const change of changes) if (change.type === "node" && change.value === null) removed.add(change.id)
-  for (const id of removed) {
-    if (removed.size <= REMOVED_NODES_MAX) return
-    removed.delete(id)
-  }
+  for (const { type, id, value } of changes)
+    if (type === "node" && value === null) dropOldest(removed.add(id), REMOVED_NODES_MAX)
 }
 
 function clusterInfo(

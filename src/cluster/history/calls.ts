@@ -29,32 +29,37 @@ export function historyCalls(
   recorder: HistoryRecorder,
   gaps: GapDetector,
 ): Pick<Cluster, RecordedCall | "listHistory" | "exportAt"> {
-  function recorded<P extends { author?: Author | undefined }, A>(name: RecordedCall, given: P, change: Change<P, A>) {
-    const { author = null, ...params } = given
-    const call: ChangingCall = { command: "undo" in params ? "undo" : RECORDED_CALLS[name], author, changes: new Map() }
-    const transactions = context.transactions.committingBy((transaction) => recorder.commit(transaction, call))
-    return change({ ...context, transactions }, params, () => undoOfCall(context, call))
+  function recorded<P extends { author?: Author | undefined }, A>(name: RecordedCall, change: Change<P, A>) {
+    return (given: P) => {
+      const { author = null, ...params } = given
+      const call: ChangingCall = {
+        command: "undo" in params ? "undo" : RECORDED_CALLS[name],
+        author,
+        changes: new Map(),
+      }
+      const transactions = context.transactions.committingBy((transaction) => recorder.commit(transaction, call))
+      return change({ ...context, transactions }, params, () => undoOfCall(context, call))
+    }
   }
   return {
-    createNetwork: (params) => recorded("createNetwork", params, createNetwork),
-    restoreNetwork: (params) => recorded("restoreNetwork", params, restoreNetwork),
-    updateNetwork: (params) => recorded("updateNetwork", params, updateNetwork),
-    removeNetwork: (params) =>
-      recorded("removeNetwork", params, async (own, request, undo) => {
-        const answer = await removeNetwork(own, request)
-        return { ...answer, undo: undo() }
-      }),
-    createService: (params) => recorded("createService", params, createService),
-    updateService: (params) => recorded("updateService", params, updateService),
-    removeService: (params) => recorded("removeService", params, removeService),
-    addRule: (params) => recorded("addRule", params, addRule),
-    removeRule: (params) => recorded("removeRule", params, (own, { id }) => removePart(own, "rules", id)),
-    addRoute: (params) => recorded("addRoute", params, addRoute),
-    removeRoute: (params) => recorded("removeRoute", params, (own, { id }) => removePart(own, "routes", id)),
-    addName: (params) => recorded("addName", params, addName),
-    removeName: (params) => recorded("removeName", params, (own, { id }) => removePart(own, "names", id)),
-    applyFile: (params) => recorded("applyFile", params, applyFile),
-    removeTenant: (params) => recorded("removeTenant", params, removeTenant),
+    createNetwork: recorded("createNetwork", createNetwork),
+    restoreNetwork: recorded("restoreNetwork", restoreNetwork),
+    updateNetwork: recorded("updateNetwork", updateNetwork),
+    removeNetwork: recorded("removeNetwork", async (own, request, undo) => {
+      const answer = await removeNetwork(own, request)
+      return { ...answer, undo: undo() }
+    }),
+    createService: recorded("createService", createService),
+    updateService: recorded("updateService", updateService),
+    removeService: recorded("removeService", removeService),
+    addRule: recorded("addRule", addRule),
+    removeRule: recorded("removeRule", (own, { id }) => removePart(own, "rules", id)),
+    addRoute: recorded("addRoute", addRoute),
+    removeRoute: recorded("removeRoute", (own, { id }) => removePart(own, "routes", id)),
+    addName: recorded("addName", addName),
+    removeName: recorded("removeName", (own, { id }) => removePart(own, "names", id)),
+    applyFile: recorded("applyFile", applyFile),
+    removeTenant: recorded("removeTenant", removeTenant),
     listHistory: (params) => listHistory(context, gaps, params),
     exportAt: (params) => exportAt(context, gaps, params),
   }

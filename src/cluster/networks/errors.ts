@@ -78,27 +78,11 @@ export function refuseIfUsed(
     })
 }
 
-export function networkReserved(network: NetworkRecord, container: string): OvlError {
-  return keptByPrune(network, `${container} needs it`)
-}
-
-export function networkHasRoutes(network: NetworkRecord): OvlError {
-  return keptByPrune(network, "has routes")
-}
-
-export function networkHasNames(network: NetworkRecord): OvlError {
-  return keptByPrune(network, "has DNS records or zones")
-}
-
-export function networkHasRules(network: NetworkRecord): OvlError {
-  return keptByPrune(network, "is closed or has rules")
-}
-
 export function networkWasMadeSecure(network: NetworkRecord): OvlError {
   return keptByPrune(network, "was made secure, and would be created again unencrypted")
 }
 
-function keptByPrune({ name }: NetworkRecord, why: string): OvlError {
+export function keptByPrune({ name }: NetworkRecord, why: string): OvlError {
   return new OvlError("network_in_use", `network ${name}: ${why}`, {
     hint: `\`ovl network rm ${name}\` removes it with its rules, routes, names and reserved addresses; --dry-run lists them`,
   })

@@ -27,14 +27,7 @@ import { rememberCursor } from "./former-cursors.ts"
 import { routesOn } from "../routing/routes.ts"
 import { hasLastingRules, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
-import {
-  networkHasNames,
-  networkHasRoutes,
-  networkHasRules,
-  networkReserved,
-  networkWasMadeSecure,
-  refuseIfUsed,
-} from "./errors.ts"
+import { keptByPrune, networkWasMadeSecure, refuseIfUsed } from "./errors.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
@@ -82,19 +75,19 @@ export function decideRemoval(
   const services = someServicesOn(store, id)
   if (!force) refuseIfUsed(network, { endpoints, more: page.more, services }, (nodeId) => nodeName(store, nodeId))
   const reserved = prune && reservationsOn(store, id).find(({ nodeId }) => nodeId !== prune.exceptNode)
-  if (reserved) throw networkReserved(network, stoppedContainer(store, reserved))
+  if (reserved) throw keptByPrune(network, `${stoppedContainer(store, reserved)} needs it`)
   const rules = partRemoval(store, "rules", someRulesOn(store, id))
   const hasRules = rules.operations.length > 0
   const routes = partRemoval(store, "routes", routesOn(store, id))
   const hasRoutes = routes.operations.length > 0
-  if (prune && hasRoutes) throw networkHasRoutes(network)
+  if (prune && hasRoutes) throw keptByPrune(network, "has routes")
   const names = partRemoval(store, "names", namesOn(store, id))
   const hasNames = names.operations.length > 0
-  if (prune && hasNames) throw networkHasNames(network)
+  if (prune && hasNames) throw keptByPrune(network, "has DNS records or zones")
   // A prune keeps a network that has rules or is closed: after `compose down`, the next `compose up` would create the
   // network open. Driver options and labels do not keep it, because they come back with the project.
   if (prune && (hasLastingRules(store, id) || (isClosedBeyondOptions(network) && prune.exceptNode !== null)))
-    throw networkHasRules(network)
+    throw keptByPrune(network, "is closed or has rules")
   // Only Docker's removal names a node.
   const remembered = prune?.exceptNode ? rememberSettings(store, network) : []
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }

@@ -15,8 +15,8 @@ const FIRST_CHECKS_POLL_MS = 5
  * returns all records, as the store has them.
  */
 export async function awaitChange(
-  { clock, store }: ClusterContext,
-  { clusterState: current, convergence }: { clusterState: () => ClusterState; convergence: ConvergenceTracker },
+  { clock, store, clusterState: current }: ClusterContext,
+  convergence: ConvergenceTracker,
   { networkIds, tenant, nodeIds, serviceIds, revision, timeoutMs }: Params<"awaitChange">,
 ): Promise<Answer<"awaitChange">> {
   if (store.revision < revision) await store.barrier()

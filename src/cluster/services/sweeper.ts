@@ -35,17 +35,14 @@ const SWEEP_LOCK = "service-sweep"
 
 export class ServiceSweeper {
   readonly #context: ClusterContext
-  readonly #clusterState: () => ClusterState
   readonly #timer: Timer
   readonly #unsubscribe: () => void
   /** The ids of the services without members that the last sweep has left, because they wait for a member. */
   readonly #spared = new Set<string>()
   #hasRecords = false
 
-  /** `clusterState` returns all records, as the store has them. */
-  constructor(context: ClusterContext, clusterState: () => ClusterState) {
+  constructor(context: ClusterContext) {
     this.#context = context
-    this.#clusterState = clusterState
     this.#timer = new Timer(context.clock, () => void this.sweep())
     this.#unsubscribe = context.replication.onChange(() => this.#schedule())
   }
@@ -99,11 +96,11 @@ export class ServiceSweeper {
     try {
       return await request()
     } catch (error) {
-      if (!(error instanceof HeldByService && hasLostMembers(this.#clusterState(), error.service))) throw error
+      if (!(error instanceof HeldByService && hasLostMembers(this.#context.clusterState(), error.service))) throw error
       const holder = error.service
       await dryRun?.()
       if (!this.#spared.has(holder.id)) await sleep(clock, SWEEP_DELAY_MS)
-      const services = () => this.#clusterState().records("services")
+      const services = () => this.#context.clusterState().records("services")
       const isDue = (clusterState: ClusterState, each: ServiceRecord) =>
         each.id === holder.id && hasLostMembers(clusterState, each)
       await this.#changeEach(services, isDue, (ended) => serviceRemoval(store, ended))
@@ -113,7 +110,7 @@ export class ServiceSweeper {
   }
 
   #sweepRules(): Promise<boolean> {
-    const rules = () => this.#clusterState().records("rules")
+    const rules = () => this.#context.clusterState().records("rules")
     return this.#changeEach(rules, hasRuleEnded, (ended) => partRemoval(this.#context.store, "rules", ended))
   }
 
@@ -132,9 +129,9 @@ export class ServiceSweeper {
    */
   async #sweepOnce(): Promise<boolean> {
     const { store } = this.#context
-    const services = () => this.#clusterState().records("services")
-    const members = () => this.#clusterState().records("members")
-    const rules = this.#clusterState().records("rules")
+    const services = () => this.#context.clusterState().records("services")
+    const members = () => this.#context.clusterState().records("members")
+    const rules = this.#context.clusterState().records("rules")
     this.#hasRecords = members().size + services().size > 0 || rules.values().some(({ fromLabels }) => fromLabels)
     this.#spared.clear()
     const hasEnded = (clusterState: ClusterState, service: ServiceRecord) =>
@@ -169,7 +166,7 @@ export class ServiceSweeper {
     for (const service of services) {
       const { value, unchanged } = versionedRecord(this.#context.store, "services", service.id)
       if (!Bun.deepEquals(value, service)) continue
-      const kept = usedKept(this.#clusterState(), service)
+      const kept = usedKept(this.#context.clusterState(), service)
       changes.compare.push(unchanged)
       changes.operations.push(
         ...writeRecord("services", { ...service, kept: kept.length > 0 ? kept : undefined }, service),
@@ -187,7 +184,7 @@ export class ServiceSweeper {
     isDue: (clusterState: ClusterState, record: T) => boolean,
     change: (due: T[]) => Changes,
   ): Promise<boolean> {
-    const clusterState: ClusterState = this.#clusterState()
+    const clusterState: ClusterState = this.#context.clusterState()
     const ids: string[] = []
     await forEachInSlices([...records().values()], (record) => isDue(clusterState, record) && ids.push(record.id))
     let hasChanged = false
