@@ -80,8 +80,8 @@ export class OptimisticTransactions {
 
   /**
    * Runs `decide` until its decision is committed or it throws. If two transactions have a lock in common, the later
-   * transaction waits. The returned revision is that of the commit. Errors: what `decide` throws on the newest state;
-   * `cluster_busy` (unavailable).
+   * transaction waits. `locks` may name a lock twice. The returned revision is that of the commit. Errors: what
+   * `decide` throws on the newest state; `cluster_busy` (unavailable).
    */
   run<T>(locks: string[], decide: Decide<T>): Promise<{ result: T; revision: number }> {
     const deadline = this.#clock.monotonic() + LOCK_WAIT_MAX_MS

@@ -58,13 +58,7 @@ export async function applyFile(
   // The locks of the file's networks keep concurrent attaches from conflicting with this transaction. A network that is
   // created meanwhile is not locked, but the transaction's comparisons cover it.
   const networks = Object.keys(request.networks ?? {}).flatMap((name) => current().findNetwork(name) ?? [])
-  const locks = [
-    NETWORKS_LOCK,
-    NODES_LOCK,
-    SERVICES_LOCK,
-    RULES_LOCK,
-    ...new Set(networks.map(({ id }) => networkLock(id))),
-  ]
+  const locks = [NETWORKS_LOCK, NODES_LOCK, SERVICES_LOCK, RULES_LOCK, ...networks.map(({ id }) => networkLock(id))]
   const { result, revision } = await context.transactions.run(locks, () => decide(context, current(), request))
   const { steps, operations } = result
   for (const { kind, action, found } of request.dryRun ? [] : steps)

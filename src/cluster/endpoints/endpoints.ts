@@ -52,12 +52,12 @@ export async function createEndpoints(
   const created = timestamp(context.clock)
   const { store } = context
   const taken = takenByRequests(store, requests)
-  const locks = new Set([...specs.map((spec) => networkLock(spec.networkId)), ...(taken ? takeoverLocks(taken) : [])])
+  const locks = [...specs.map((spec) => networkLock(spec.networkId)), ...(taken ? takeoverLocks(taken) : [])]
   for (const networkId of new Set(specs.map((spec) => spec.networkId))) {
     const tenant = context.clusterState().networks.get(networkId)?.tenant ?? DEFAULT_TENANT
-    if (tenant !== DEFAULT_TENANT) locks.add(tenantLock(tenant))
+    if (tenant !== DEFAULT_TENANT) locks.push(tenantLock(tenant))
   }
-  const decided = await context.transactions.run([...locks], () => decideCreation(context, requests, created))
+  const decided = await context.transactions.run(locks, () => decideCreation(context, requests, created))
   return { endpoints: decided.result, revision: decided.revision }
 }
 
@@ -65,7 +65,8 @@ export async function createEndpoints(
 export async function checkReplacement(context: ClusterContext, specs: EndpointSpec[]): Promise<{ revision: number }> {
   checkCount(specs.length)
   const requests = specs.map((spec) => checkSpec(spec, randomHex(context.random, 64)))
-  return context.transactions.change([...new Set(specs.map((spec) => networkLock(spec.networkId)))], () => {
+  const locks = specs.map((spec) => networkLock(spec.networkId))
+  return context.transactions.change(locks, () => {
     const clusterState = context.clusterState()
     const replaced = specs.flatMap(({ nodeId, workload, networkId }) =>
       clusterState.endpointsOfWorkloadOn(nodeId, workload, clusterState.networks.get(networkId)?.tenant),
@@ -152,7 +153,7 @@ export async function updateEndpoints(
   const networks = updates.flatMap(
     ({ id, mac }) => (mac && readRecord(context.store, "endpoints", id)?.networkId) || [],
   )
-  const locks = [...new Set([...updates.map((update) => endpointLock(update.id)), ...networks.map(networkLock)])]
+  const locks = [...updates.map((update) => endpointLock(update.id)), ...networks.map(networkLock)]
   return context.transactions.change(locks, () => decideUpdates(context.store, updates))
 }
 
@@ -223,7 +224,7 @@ export async function removeEndpoints(context: ClusterContext, ids: string[]): P
 async function removeSome({ store, transactions }: ClusterContext, ids: string[]): Promise<number> {
   const existing = () =>
     ids.map((id) => readRecord(store, "endpoints", id)).filter((endpoint) => endpoint !== undefined)
-  const locks = [...new Set(existing().map((endpoint) => networkLock(endpoint.networkId)))]
+  const locks = existing().map((endpoint) => networkLock(endpoint.networkId))
   if (locks.length === 0) return clusterStateRevision(store)
   for (;;) {
     const { result: isDone, revision } = await transactions.run(locks, () => {

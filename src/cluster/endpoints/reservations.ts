@@ -40,7 +40,7 @@ export async function reserveAddresses(
   { store, transactions }: ClusterContext,
   request: Request,
 ): Promise<Answer<"reserveAddresses">> {
-  const locks = [RESERVATIONS_LOCK, ...new Set(request.add.map(({ networkId }) => networkLock(networkId)))]
+  const locks = [RESERVATIONS_LOCK, ...request.add.map(({ networkId }) => networkLock(networkId))]
   const { result: refused, revision } = await transactions.run(locks, () => decideReserving(store, request))
   const stored = request.list ? idsBelow(store, keys.nodeReservationsPrefix(request.nodeId)) : []
   return { refused, stored, revision }

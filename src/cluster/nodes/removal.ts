@@ -105,7 +105,7 @@ export async function withdrawEndpoints({ store, transactions }: ClusterContext,
     return { endpoints, more: more || endpoints.length < entries.length }
   }
   for (let more = true; more;) {
-    const locks = [...new Set(page().endpoints.map((endpoint) => networkLock(endpoint.networkId)))]
+    const locks = page().endpoints.map((endpoint) => networkLock(endpoint.networkId))
     const decided = await transactions.run([NODES_LOCK, ...locks], () => {
       const { endpoints, more: remaining } = page()
       return { ...removal(store, endpoints), result: remaining }

@@ -22,7 +22,7 @@ export function reportChecks(
   { store, transactions }: ClusterContext,
   reports: Params<"reportChecks">,
 ): Promise<Answer<"reportChecks">> {
-  const locks = [...new Set(reports.map(({ endpointId }) => endpointLock(endpointId)))]
+  const locks = reports.map(({ endpointId }) => endpointLock(endpointId))
   return transactions.change(locks, () => decideChanges(store, reports))
 }
 
