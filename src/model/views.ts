@@ -8,6 +8,7 @@ import type { ClusterState } from "./cluster-state.ts"
 import { familyOf, parseIp, parseSubnet, subnetContains, isIpv6 } from "./addresses/ip.ts"
 import type { Egress, EndpointRecord, EndpointView } from "./endpoints/endpoint.ts"
 import type { NetworkRecord, NetworkView } from "./networks/network.ts"
+import { membersServing } from "./nodes/members.ts"
 import type { NodeRecord, NodeView } from "./nodes/node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
 import { pathsAmong, pathsOfNetwork } from "./tunnel/paths.ts"
@@ -249,9 +250,7 @@ const NAMED_MAX = 3
  * looks for the cause of a fault.
  */
 export function networkProblems(clusterState: ClusterState, network: NetworkRecord): Problem[] {
-  const inCluster = [...clusterState.nodes.values()].filter(
-    (node) => node.state === "member" && mayServe(node, network.tenant),
-  )
+  const inCluster = membersServing(clusterState.nodes, network.tenant)
   return [
     ...hostsInSubnet(inCluster, network),
     ...vniInUse(inCluster, network),

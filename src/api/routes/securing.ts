@@ -11,6 +11,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX, type RequestParams, type RequestResult } from "../../model/diagnostics/requests.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { checkMayBeSecure, sendersOf } from "../../model/networks/securing.ts"
+import { memberNodes } from "../../model/nodes/members.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { RouteCall } from "../route.ts"
 import type { Problem } from "../../model/problem.ts"
@@ -78,7 +79,7 @@ async function untilPassed(call: Call, trial: Trial, stage: Stage): Promise<void
 
 /** The servers start their tunnels too, because they relay between nodes that have no direct path. */
 async function ask({ node, requests }: Call, { networks, senders }: Trial, stage: Stage): Promise<Results> {
-  const servers = node.clusterState.nodes.values().filter(({ role, state }) => role === "server" && state === "member")
+  const servers = memberNodes(node.clusterState.nodes).filter(({ role }) => role === "server")
   const nodeIds = [...senders.union(new Set(stage === "check" ? [] : servers.map(({ id }) => id)))]
   const params = { networkIds: networks.map(({ id }) => id), stage }
   const rounds: Promise<Results>[] = []

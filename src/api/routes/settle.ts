@@ -5,6 +5,7 @@
 import { OvlError, messageOf } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import { AWAITED_NODES_MAX } from "../../cluster/nodes/convergence-methods.ts"
+import { memberNodes } from "../../model/nodes/members.ts"
 import { hasLimitedNodes } from "../../model/tunnel/paths.ts"
 import type { RouteCall } from "../route.ts"
 import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
@@ -75,7 +76,7 @@ export async function settleRemoval(
 ): Promise<Problem[]> {
   const problems = await settle(call, { ...change, networkIds: null }).catch((error): Problem[] => {
     const { nodes, alive } = call.node.clusterState
-    const failed = [...nodes.values()].filter(({ id, state }) => state === "member" && !alive.has(id))
+    const failed = memberNodes(nodes).filter(({ id }) => !alive.has(id))
     const named = failed.length > 0 ? `; failed nodes: ${failed.map(({ name }) => name).join(", ")}` : ""
     const text = `${change.what}: removed, but no node has confirmed the change: ${messageOf(error)}${named}`
     return [newProblem("nodes_lagging", { message: text, hint: "see `ovl status` on each" })]

@@ -6,6 +6,7 @@ import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { foldName } from "../../model/names.ts"
+import { membersServing } from "../../model/nodes/members.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import {
   ALL_TENANTS,
@@ -86,9 +87,7 @@ export const tenantRoutes: ApiRoute[] = [
       const { node, params } = call
       refuseOnLimitedNode(call, "remove tenant")
       const { name } = tenantNamed(call, params.ref!)
-      const serving = [...node.clusterState.nodes.values()].filter(
-        (each) => each.state === "member" && mayServe(each, name),
-      )
+      const serving = membersServing(node.clusterState.nodes, name)
       const { revision } = await node.cluster.removeTenant({ name, ...(force && { force }), author: call.author() })
       const change = { what: `tenant ${name}`, revision, networkIds: null, tenant: name }
       const problems = await settle(call, { ...change, ifUnconfirmed: UNCONFIRMED_HINT })

@@ -9,8 +9,8 @@ import type { ReservationRecord } from "../../model/endpoints/reservation.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
-import { versionedNodeInCluster, servesNetwork } from "../nodes/nodes.ts"
+import { tenantsOfNode } from "../nodes/node-records.ts"
+import { isInCluster, servesNetwork, versionedNodeInCluster } from "../nodes/nodes.ts"
 import {
   decode,
   deleteRecord,
@@ -92,7 +92,7 @@ function mayReserve(store: Store, reservation: ReservationRecord): boolean {
   const { id, networkId, nodeId } = reservation
   if (!servesNetwork(store, nodeId, networkId)) return false
   const reserved = [readRecord(store, "reservations", id) ?? [], withAddressesOf(store, reservation)].flat()
-  const others = [...reserved.filter((each) => isHolder(store, each.nodeId)), ...endpointsAt(store, reservation)]
+  const others = [...reserved.filter((each) => isInCluster(store, each.nodeId)), ...endpointsAt(store, reservation)]
   const isOfOtherNode = others.some((each) => each.nodeId !== nodeId)
   const wasTaken = reservation.addresses.some(
     (address) => wasTakenFrom(store, nodeId, networkId, address) || store.get(keys.vipKey(networkId, address)),
@@ -118,7 +118,7 @@ function endpointsAt(store: Store, { networkId, addresses }: ReservationRecord) 
  */
 export function reservationAt(store: Records, networkId: string, address: string): ReservationRecord | undefined {
   const found = recordByIndex(store, "reservations", keys.reservedAddressKey(networkId, address))
-  return found && isHolder(store, found.nodeId) ? found : undefined
+  return found && isInCluster(store, found.nodeId) ? found : undefined
 }
 
 /**
@@ -133,7 +133,7 @@ export function wasTakenFrom(store: Store, nodeId: string, networkId: string, ad
 export function reservationsOn(store: Records, networkId: string): ReservationRecord[] {
   return idsBelow(store, keys.networkReservationsPrefix(networkId))
     .flatMap((id) => readRecord(store, "reservations", id) ?? [])
-    .filter(({ nodeId }) => isHolder(store, nodeId))
+    .filter(({ nodeId }) => isInCluster(store, nodeId))
 }
 
 /** Returns one page of the reservations whose addresses no endpoint is using. */
@@ -147,7 +147,9 @@ export async function listReservations(
   const ids = page.entries.map(({ key }) => keys.idOf(key, prefix))
   const reservations = ids
     .flatMap((id) => readRecord(store, "reservations", id) ?? [])
-    .filter((each) => mayReserve(store, each) && isHolder(store, each.nodeId) && endpointsAt(store, each).length === 0)
+    .filter(
+      (each) => mayReserve(store, each) && isInCluster(store, each.nodeId) && endpointsAt(store, each).length === 0,
+    )
   return { reservations, next: page.more ? (ids.at(-1) ?? null) : null }
 }
 
@@ -164,9 +166,4 @@ export async function removeReservations({ store, transactions }: ClusterContext
 
 function idsBelow(store: Records, prefix: string): string[] {
   return Array.from(entriesWithPrefix(store, prefix), (entry) => decode<string>(entry))
-}
-
-/** Whether a node's address reservations are in effect. They are not if the node has left. */
-function isHolder(store: Records, nodeId: string): boolean {
-  return nodeRecords(store).get(nodeId)?.state === "member"
 }

@@ -3,7 +3,6 @@ import { OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { hasPosition, isGrantable, positionOf, slotsFor } from "../../model/addresses/stock.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { memberNodes } from "../../model/nodes/members.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { SHARE_ENTRIES_MAX } from "../../model/nodes/stock.ts"
 import * as keys from "../../model/store/keys.ts"
@@ -12,7 +11,7 @@ import { CLUSTER_VERSION, isAtLeast } from "../../model/versions.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import type { Records } from "../draft.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { nodesInCluster } from "../nodes/node-records.ts"
 import { versionedNodeInCluster } from "../nodes/nodes.ts"
 import { put, unchangedKey, unchangedRecord, writeRecord } from "../records.ts"
 import type { RequestCalls } from "../requests/adapter.ts"
@@ -29,7 +28,7 @@ export async function claimShare(
 ): Promise<Answer<"claimShare">> {
   const { result: isGranted, revision } = await transactions.run([NODES_LOCK], (): Decision<boolean> => {
     const { node } = versionedNodeInCluster(store, id)
-    const others = memberNodes(nodeRecords(store)).filter((each) => each.id !== id)
+    const others = nodesInCluster(store).filter((each) => each.id !== id)
     const isValid = !share || (share.slot < share.slots && Object.keys(share.depths).length <= SHARE_ENTRIES_MAX)
     // A node that is limited to tenants is not trusted with the shares of others.
     const isFree = !share || isGrantable(share, others, isHeld && !node.tenants)
@@ -42,7 +41,7 @@ export async function claimShare(
 /** Call after the store has lost changes, which may have granted any share to any member. */
 export async function doubtShares({ store, transactions }: Pick<ClusterContext, "store" | "transactions">) {
   await transactions.change([NODES_LOCK], () => {
-    const members = memberNodes(nodeRecords(store))
+    const members = nodesInCluster(store)
     if (slotsFor(members.length) === null) return NO_CHANGE
     return stockChanges(store, members, ({ stock }) => ({ share: stock?.share ?? null, isInDoubt: true }))
   })
@@ -89,7 +88,7 @@ export class StockCheck {
     if (position === null) return []
     if (store.get(keys.addressKey(network.id, address)) || store.get(keys.reservedAddressKey(network.id, address)))
       return []
-    return memberNodes(nodeRecords(store)).filter((node) => {
+    return nodesInCluster(store).filter((node) => {
       const { id, stock, version } = node
       if (!stock || !mayServe(node, network.tenant)) return false
       // The last release uses no stock. The version in a restored record may be outdated until its node is alive.

@@ -2,6 +2,7 @@
  * Caches the node records of a store, decoded once and kept current by a watch. Every call from a node needs that
  * node's record, and every join and every change of a node needs all records.
  */
+import { memberNodes } from "../../model/nodes/members.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Entry, Store } from "../../store/store.ts"
 import { idOf } from "../../model/store/keys.ts"
@@ -30,6 +31,10 @@ export function tenantsOfNode(store: Store, nodeId: string): readonly string[] |
 /** Returns the records of the servers that have not left the cluster, sorted by id. */
 export function serverRecords(store: Records): NodeRecord[] {
   return [...cacheOf(store).servers.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
+}
+
+export function nodesInCluster(store: Records): NodeRecord[] {
+  return memberNodes(nodeRecords(store))
 }
 
 function cacheOf(store: Records): NodeCache {

@@ -15,7 +15,7 @@ import type { Records } from "../draft.ts"
 import { isAddress, parseIpv4Subnet } from "../../model/addresses/ip.ts"
 
 /** Whether the node joined and has neither left nor been removed. Its certificate does not show that. */
-export function isInCluster(store: Store, nodeId: string): boolean {
+export function isInCluster(store: Records, nodeId: string): boolean {
   return nodeRecords(store).get(nodeId)?.state === "member"
 }
 

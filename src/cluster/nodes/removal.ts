@@ -23,7 +23,7 @@ import { removeAllEntries } from "../registry/stored-entries.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft } from "../servers/raft-removal.ts"
 import { ignoreUnknownLease } from "./heartbeat.ts"
-import { nodeRecords } from "./node-records.ts"
+import { nodesInCluster } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { removeUnusedServerConfigs } from "../wireguard/server-configs.ts"
 import { keepNodeNames } from "../routing/routes.ts"
@@ -90,7 +90,7 @@ function checkNotLastServer(store: Store, leaving: NodeRecord): void {
 }
 
 function otherNodes(store: Store, than: NodeRecord): NodeRecord[] {
-  return [...nodeRecords(store).values()].filter((node) => node.id !== than.id && node.state === "member")
+  return nodesInCluster(store).filter(({ id }) => id !== than.id)
 }
 
 function hasOtherServer(store: Store, than: NodeRecord): boolean {

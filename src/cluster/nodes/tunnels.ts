@@ -1,7 +1,6 @@
 /** The tunnel part of node records: addresses, public keys and their rotation, and which nodes may take part. */
 import { OvlError } from "../../base/errors.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { memberNodes } from "../../model/nodes/members.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { TUNNEL_NUMBER_MAX, tunnelAddress } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts } from "../../model/tunnel/schemas.ts"
@@ -12,12 +11,7 @@ import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { put, readVersioned, type Unchanged, unchangedKey } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { versionedNodeInCluster } from "./nodes.ts"
-import { nodeRecords } from "./node-records.ts"
-import type { Records } from "../draft.ts"
-
-export function nodesInCluster(store: Records): NodeRecord[] {
-  return memberNodes(nodeRecords(store))
-}
+import { nodesInCluster } from "./node-records.ts"
 
 /** Refuses an endpoint on a secure network if its node has no WireGuard tunnel. Errors: `tunnel_missing` (conflict). */
 export function checkMayJoinNetwork(node: NodeRecord, network: NetworkRecord): void {

@@ -6,6 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { isRouterEndpoint } from "../../model/endpoints/endpoint-kind.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
+import { memberNodes } from "../../model/nodes/members.ts"
 import * as keys from "../../model/store/keys.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { ROUTE_ID_CHARS, type RouteRecord } from "../../model/routing/route.ts"
@@ -141,9 +142,7 @@ export function checkRoute(clusterState: ClusterState, network: NetworkRecord, r
  * answer ARP on the LAN for an endpoint that has the same address as that node.
  */
 function checkUnusedOnLan(clusterState: ClusterState, { name, subnets }: NetworkRecord, { to }: RouteRecord): void {
-  const node = clusterState.nodes
-    .values()
-    .find(({ state, address }) => state === "member" && subnetOfAddress(subnets, address))
+  const node = memberNodes(clusterState.nodes).find(({ address }) => subnetOfAddress(subnets, address))
   if (!node) return
   const why = `network ${name} contains the address ${node.address} of node ${node.name}`
   throw routeInvalid(to, why, "create the network with an unused part of the LAN as --subnet")

@@ -8,7 +8,7 @@ import type { ClusterContext } from "../context.ts"
 import { removeReservations } from "../endpoints/reservations.ts"
 import { removeNetwork } from "../networks/removal.ts"
 import { withdrawTenant } from "../nodes/node-access.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { nodesInCluster } from "../nodes/node-records.ts"
 import { changeCount } from "../record-limits.ts"
 import { allRecords, decode, deleteRecord, put, recordsByIndex, remove, unchangedKey } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -118,7 +118,7 @@ function someRevocations(store: Store, name: string): { operations: Operation[];
 }
 
 function limitedNodesOf(store: Store, name: string): NodeRecord[] {
-  return [...nodeRecords(store).values()].filter(({ state, tenants }) => state === "member" && tenants?.includes(name))
+  return nodesInCluster(store).filter(({ tenants }) => tenants?.includes(name))
 }
 
 function someNetworkId(store: Store, name: string): string | undefined {

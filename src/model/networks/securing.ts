@@ -2,6 +2,7 @@
 import { OvlError, SubjectError } from "../../base/errors.ts"
 import { familyOf } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
+import { memberNodes } from "../nodes/members.ts"
 import type { NodeRecord } from "../nodes/node.ts"
 import { endpointsBeside, isNamedRouter } from "../routing/router-networks.ts"
 import { mayServe } from "../tenants/tenant.ts"
@@ -12,8 +13,8 @@ import type { NetworkRecord } from "./network.ts"
 export function sendersOf(clusterState: ClusterState, { id, tenant }: NetworkRecord): NodeRecord[] {
   const withEndpoint = new Set(clusterState.nodesOf(id))
   const isPublished = clusterState.publishedNetworks().has(id)
-  return [...clusterState.nodes.values()].filter(
-    (node) => node.state === "member" && (withEndpoint.has(node.id) || (isPublished && mayServe(node, tenant))),
+  return memberNodes(clusterState.nodes).filter(
+    (node) => withEndpoint.has(node.id) || (isPublished && mayServe(node, tenant)),
   )
 }
 

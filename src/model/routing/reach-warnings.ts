@@ -1,9 +1,9 @@
 /** Warns of routes by a node that may reach another place than their user expects. */
 import { bareIp, parseSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
+import { membersServing } from "../nodes/members.ts"
 import { candidateAddresses, isPrivateAddress } from "../nodes/node-addresses.ts"
 import { containsAny } from "../services/selector.ts"
-import { mayServe } from "../tenants/tenant.ts"
 import type { RouteRecord } from "./route.ts"
 import { titleOf } from "./view.ts"
 import { newProblem, type Problem } from "../problem.ts"
@@ -13,9 +13,8 @@ export function defaultGatewayWarning(clusterState: ClusterState, route: RouteRe
   const network = clusterState.networks.get(route.networkId)
   if (!network || !isPrivateAddress(bareIp(route.to))) return []
   const destination = parseSubnet(route.to)
-  const inside = [...clusterState.nodes.values()].filter(
-    (node) =>
-      node.state === "member" && mayServe(node, network.tenant) && containsAny(destination, candidateAddresses(node)),
+  const inside = membersServing(clusterState.nodes, network.tenant).filter((node) =>
+    containsAny(destination, candidateAddresses(node)),
   )
   // A destination that is wider than the node's own LAN still leads to that LAN.
   if (inside.some(({ id }) => id === nodeId)) return []

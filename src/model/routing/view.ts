@@ -2,6 +2,7 @@
 import { shellWord } from "../../base/shell-word.ts"
 import { sortedBy } from "../../base/sort.ts"
 import type { ClusterState } from "../cluster-state.ts"
+import { memberNodes } from "../nodes/members.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
 import { problemOfTenant, tenantField } from "../tenants/tenant.ts"
@@ -144,7 +145,7 @@ export function majorityProblem(
   route: RouteRecord,
   { nodeId, isOnEtcd }: { nodeId: string; isOnEtcd: boolean },
 ): Problem | null {
-  const voters = [...clusterState.nodes.values()].filter(({ voter, state }) => voter && state === "member")
+  const voters = memberNodes(clusterState.nodes).filter(({ voter }) => voter)
   const left = voters.filter(({ id }) => id !== nodeId).length
   if (isOnEtcd ? left > 0 : 2 * left > voters.length) return null
   const why = `without node ${clusterState.nameOf("nodes", nodeId)} the cluster has no leader, which a takeover needs`

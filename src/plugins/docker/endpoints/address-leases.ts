@@ -12,6 +12,7 @@ import { bareIp, canonicalIp } from "../../../model/addresses/ip.ts"
 import { macOfAddress } from "../../../model/addresses/mac.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { containerNameOf } from "../../../model/endpoints/reservation.ts"
+import { memberNodes } from "../../../model/nodes/members.ts"
 import {
   type DockerContainer,
   type DockerNetwork,
@@ -327,7 +328,7 @@ export class AddressLeases {
   async nameOfRequest(address: string): Promise<string | undefined> {
     const { api, node } = this.#c
     const { nodes, alive } = node.clusterState
-    if (!nodes.values().some(({ id, state }) => state === "member" && !alive.has(id))) return undefined
+    if (memberNodes(nodes).every(({ id }) => alive.has(id))) return undefined
     if (await this.#isBooting()) return undefined
     const chosen = [canonicalIp(address) ?? address]
     const candidates = (await api.containers().catch(() => []))
