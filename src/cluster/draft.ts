@@ -3,6 +3,7 @@
  * leave it.
  */
 import { assert } from "../base/assert.ts"
+import { addToGroup } from "../base/collections.ts"
 import type { Compare, Entry, Operation, Range, Store, Transaction } from "../store/store.ts"
 
 /** The source from which records are read: the store itself, or the store with a transaction's uncommitted changes. */
@@ -83,7 +84,7 @@ export class Draft {
     if (!this.#isStored(key, entry)) this.#changed.add(key)
     this.#entries.set(key, entry)
     const folder = key.slice(0, key.lastIndexOf("/") + 1)
-    this.#folders.set(folder, (this.#folders.get(folder) ?? new Set<string>()).add(key))
+    addToGroup(this.#folders, folder, key)
     for (const [{ prefix }, index] of this.#indexes) if (key.startsWith(prefix)) index.update(key, entry)
   }
 

@@ -4,6 +4,7 @@
  * restart, and each server repeats the reports that it received to a new leader.
  */
 import type { Clock } from "../../base/clock.ts"
+import { addToGroup, deleteFromGroup } from "../../base/collections.ts"
 import { OvlError } from "../../base/errors.ts"
 import { DECISION_QUEUE_MAX_CALLS } from "../limits.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
@@ -72,11 +73,11 @@ export class ConvergenceTracker {
       waiter.settle = () => {
         cancel()
         this.#waiting--
-        for (const nodeId of waiter.missing) this.#removeWaiter(nodeId, waiter)
+        for (const nodeId of waiter.missing) deleteFromGroup(this.#waitersFor, nodeId, waiter)
         resolve([...waiter.missing])
       }
       this.#waiting++
-      for (const nodeId of waiter.missing) this.#addWaiter(nodeId, waiter)
+      for (const nodeId of waiter.missing) addToGroup(this.#waitersFor, nodeId, waiter)
     })
   }
 
@@ -90,21 +91,9 @@ export class ConvergenceTracker {
     for (const waiter of [...(this.#waitersFor.get(nodeId) ?? [])]) {
       if (!this.#done(nodeId, waiter)) continue
       waiter.missing.delete(nodeId)
-      this.#removeWaiter(nodeId, waiter)
+      deleteFromGroup(this.#waitersFor, nodeId, waiter)
       if (waiter.missing.size === 0) waiter.settle()
     }
-  }
-
-  #addWaiter(nodeId: string, waiter: Waiter): void {
-    const waiters = this.#waitersFor.get(nodeId)
-    if (waiters) waiters.add(waiter)
-    else this.#waitersFor.set(nodeId, new Set([waiter]))
-  }
-
-  #removeWaiter(nodeId: string, waiter: Waiter): void {
-    const waiters = this.#waitersFor.get(nodeId)
-    waiters?.delete(waiter)
-    if (waiters?.size === 0) this.#waitersFor.delete(nodeId)
   }
 
   #applyChange(change: Change): void {
@@ -123,9 +112,8 @@ export class ConvergenceTracker {
   /** Counts a new endpoint. An endpoint never changes its network or node, so updates of endpoints are ignored. */
   #addEndpoint(id: string, { networkId, nodeId }: { networkId: string; nodeId: string }): void {
     this.#endpoints.set(id, { networkId, nodeId })
-    const counts = this.#nodesOf.get(networkId) ?? new Map<string, number>()
+    const counts = this.#nodesOf.getOrInsertComputed(networkId, () => new Map())
     counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1)
-    this.#nodesOf.set(networkId, counts)
   }
 
   #removeEndpoint(id: string, { networkId, nodeId }: { networkId: string; nodeId: string }): void {

@@ -5,6 +5,7 @@
  * learns the instances within seconds.
  */
 import { type Clock, Timer } from "../../base/clock.ts"
+import { addToGroup, deleteFromGroup } from "../../base/collections.ts"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import type { ClusterContext } from "../context.ts"
@@ -116,12 +117,9 @@ export class NodeInstances {
    */
   #otherInstance({ nodeId, instance }: Announcement): Promise<Announcement | null> {
     return new Promise((resolve) => {
-      const waiters = this.#waiters.get(nodeId) ?? new Set()
-      this.#waiters.set(nodeId, waiters)
       const finish = (other: Announcement | null) => {
         timer.close()
-        waiters.delete(notify)
-        if (waiters.size === 0) this.#waiters.delete(nodeId)
+        deleteFromGroup(this.#waiters, nodeId, notify)
         resolve(other)
       }
       const notify = (hasWaited: boolean) => {
@@ -134,7 +132,7 @@ export class NodeInstances {
       }
       const timer = new Timer(this.#clock, () => finish(null))
       timer.set(INSTANCE_WAIT_MS)
-      waiters.add(notify)
+      addToGroup(this.#waiters, nodeId, notify)
     })
   }
 }

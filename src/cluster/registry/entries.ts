@@ -1,5 +1,6 @@
 /** The instances and checks of one node, and the rules that tie a check to its instance. */
 import * as z from "zod"
+import { addToGroup, deleteFromGroup } from "../../base/collections.ts"
 import { OvlError } from "../../base/errors.ts"
 import {
   type CheckSpec,
@@ -147,9 +148,8 @@ export class Entries implements EntriesReader {
   #setCheck(id: string, spec: CheckSpec | null): void {
     this.counts.checks += Number(spec !== null) - Number(this.check(id) !== undefined)
     const former = this.checks.get(id)?.check.ServiceID
-    if (former !== undefined) this.#checkIds.get(former)!.delete(id)
-    if (former !== undefined && this.#checkIds.get(former)!.size === 0) this.#checkIds.delete(former)
-    if (spec) this.#checkIds.set(spec.check.ServiceID, (this.#checkIds.get(spec.check.ServiceID) ?? new Set()).add(id))
+    if (former !== undefined) deleteFromGroup(this.#checkIds, former, id)
+    if (spec) addToGroup(this.#checkIds, spec.check.ServiceID, id)
     this.#set(this.checks, id, spec)
   }
 

@@ -5,6 +5,7 @@
  * previous leader stopped.
  */
 import { type Clock, sleep } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { MEMBER_CHANGE_WAIT_MS } from "../limits.ts"
 import type { Log } from "../../base/log.ts"
@@ -95,7 +96,7 @@ export class MembershipController {
 
   #updateKeptUpSince({ members }: ReplicationStatus, now: number): void {
     const keepingUp = new Set(members.filter((each) => !each.voter && keepsUp(each)).map(({ nodeId }) => nodeId))
-    for (const id of this.#keptUpSince.keys()) if (!keepingUp.has(id)) this.#keptUpSince.delete(id)
+    keepOnly(this.#keptUpSince, keepingUp)
     for (const id of keepingUp) if (!this.#keptUpSince.has(id)) this.#keptUpSince.set(id, now)
   }
 

@@ -1,4 +1,5 @@
 /** Indexes of the published ports of all services and of all endpoints, by port number. */
+import { addToGroup, deleteFromGroup } from "../../base/collections.ts"
 import { compareTexts } from "../../base/sort.ts"
 import * as keys from "../../model/store/keys.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/ports/port-mapping.ts"
@@ -36,14 +37,12 @@ class PortIndex<Owner> {
 
   protected add(key: string, owner: Owner, mappings: readonly PortMapping[]): void {
     this.#byKey.set(key, { owner, mappings })
-    for (const number of mappings.map(numberOf)) this.#keysByPort.getOrInsertComputed(number, () => new Set()).add(key)
+    for (const number of mappings.map(numberOf)) addToGroup(this.#keysByPort, number, key)
   }
 
   protected remove(key: string): void {
-    for (const number of this.#byKey.get(key)?.mappings.map(numberOf) ?? []) {
-      const others = this.#keysByPort.get(number)
-      if (others?.delete(key) && others.size === 0) this.#keysByPort.delete(number)
-    }
+    for (const number of this.#byKey.get(key)?.mappings.map(numberOf) ?? [])
+      deleteFromGroup(this.#keysByPort, number, key)
     this.#byKey.delete(key)
   }
 }

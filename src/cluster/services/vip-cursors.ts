@@ -2,6 +2,7 @@
  * Remembers where the search for a free service address continues in each subnet, so that the search passes a taken
  * address only once.
  */
+import { partitionPoint } from "../../base/collections.ts"
 import { firstHostIp, formatIp, lastHostIp, parseIp, type Subnet, subnetContains } from "../../model/addresses/ip.ts"
 import * as keys from "../../model/store/keys.ts"
 import type { Entry } from "../../store/store.ts"
@@ -98,12 +99,6 @@ export class VipCursors implements Index {
 function addGap({ subnet, next, gaps }: Cursor, address: string): void {
   const ip = parseIp(address)!
   if (!subnetContains(subnet, ip) || ip.value <= next) return
-  let low = 0
-  let high = gaps.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (gaps[middle]!.value > ip.value) low = middle + 1
-    else high = middle
-  }
-  if (gaps[low]?.value !== ip.value) gaps.splice(low, 0, { value: ip.value, address })
+  const at = partitionPoint(gaps, ({ value }) => value > ip.value)
+  if (gaps[at]?.value !== ip.value) gaps.splice(at, 0, { value: ip.value, address })
 }

@@ -2,6 +2,7 @@
  * Buffers the latest changes that go to all streams of a server but that no caller waits for. The changes are kept once
  * for all streams.
  */
+import { partitionPoint } from "../../base/collections.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 
 /** The limit on merged batches that are cached until the next revision, so that several streams share one encoding. */
@@ -64,13 +65,6 @@ export class HeldChanges {
   }
 
   #indexAfter(revision: number): number {
-    let low = 0
-    let high = this.#sources.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.#sources[middle]!.revision <= revision) low = middle + 1
-      else high = middle
-    }
-    return low
+    return partitionPoint(this.#sources, (source) => source.revision <= revision)
   }
 }

@@ -1,4 +1,5 @@
 /** Finds the streams that need a revision at once, from the nodes and networks that the revision concerns. */
+import { addToGroup, deleteFromGroup } from "../../base/collections.ts"
 import type { LocatedBatch } from "./interest-filter.ts"
 
 export interface Selector {
@@ -13,13 +14,13 @@ export class StreamIndex<Stream> {
   readonly #byNetwork = new Map<string | null, Set<Stream>>()
 
   add(stream: Stream, { nodeId, networks }: Selector): void {
-    addTo(this.#byNode, nodeId, stream)
-    for (const id of networks ?? [null]) addTo(this.#byNetwork, id, stream)
+    addToGroup(this.#byNode, nodeId, stream)
+    for (const id of networks ?? [null]) addToGroup(this.#byNetwork, id, stream)
   }
 
   remove(stream: Stream, { nodeId, networks }: Selector): void {
-    removeFrom(this.#byNode, nodeId, stream)
-    for (const id of networks ?? [null]) removeFrom(this.#byNetwork, id, stream)
+    deleteFromGroup(this.#byNode, nodeId, stream)
+    for (const id of networks ?? [null]) deleteFromGroup(this.#byNetwork, id, stream)
   }
 
   ofNode(nodeId: string): Iterable<Stream> {
@@ -33,13 +34,4 @@ export class StreamIndex<Stream> {
       for (const stream of this.#byNetwork.get(id) ?? []) streams.add(stream)
     return streams
   }
-}
-
-function addTo<Key, Value>(index: Map<Key, Set<Value>>, key: Key, value: Value): void {
-  index.set(key, (index.get(key) ?? new Set()).add(value))
-}
-
-function removeFrom<Key, Value>(index: Map<Key, Set<Value>>, key: Key, value: Value): void {
-  const values = index.get(key)
-  if (values?.delete(value) && values.size === 0) index.delete(key)
 }

@@ -2,6 +2,7 @@
  * Sets of addresses as sorted ranges of plain numbers, which stay fast for 100,000 subnets. An IPv4 address is its own
  * number. An IPv6 address is the number of its /48, which is larger than that of any IPv4 address.
  */
+import { partitionPoint } from "../../base/collections.ts"
 import { bareIp, type Family, familyOf, parseIp, parseIpv4 } from "./ip.ts"
 
 export type AddressRange = [first: number, last: number]
@@ -37,13 +38,7 @@ export function mergeRanges(ranges: readonly AddressRange[]): AddressRange[] {
 
 /** Returns the first of the merged ranges that overlaps the given range. */
 export function findOverlap(merged: readonly AddressRange[], [first, last]: AddressRange): AddressRange | undefined {
-  let low = 0
-  for (let high = merged.length; low < high;) {
-    const middle = (low + high) >> 1
-    if (merged[middle]![1] < first) low = middle + 1
-    else high = middle
-  }
-  const found = merged[low]
+  const found = merged[partitionPoint(merged, (range) => range[1] < first)]
   return found && found[0] <= last ? found : undefined
 }
 

@@ -3,6 +3,7 @@
  * connections: each reading adds what they have gained since the one before.
  */
 import * as z from "zod"
+import { keepOnly } from "../../base/collections.ts"
 import {
   addToFlow,
   FLOW_RETENTION_MS,
@@ -201,7 +202,7 @@ export class FlowHistory {
     const named = new Set<FlowEnd>()
     for (const { row } of this.#rows.values()) yield void named.add(row.from).add(row.to)
     for (const owner of this.owners.all) named.add(owner.party)
-    for (const end of this.removed.keys()) if (!named.has(end)) this.removed.delete(end)
+    keepOnly(this.removed, named)
   }
 
   /** Evicts the flows of ended clients first, then the flows to ended servers, and only then any others. */

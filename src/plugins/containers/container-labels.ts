@@ -5,6 +5,7 @@
 import type { AgentContext } from "../../agent/components.ts"
 import type { StateFiles } from "../../agent/host/state-file.ts"
 import { waitAtMost } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoints/endpoint.ts"
@@ -108,8 +109,8 @@ export class ContainerLabels {
     const { clusterState } = this.#deps
     if (this.#followRecords(batch)) this.#followSelectors()
     if (this.#proxyEntries.applyBatch(batch)) this.#catchUp()
-    for (const id of this.#omitted.keys()) if (!clusterState.endpoints.has(id)) this.#omitted.delete(id)
-    for (const id of this.#containers.keys()) if (!clusterState.endpoints.has(id)) this.#containers.delete(id)
+    keepOnly(this.#omitted, clusterState.endpoints)
+    keepOnly(this.#containers, clusterState.endpoints)
   }
 
   /** Whether the endpoint would store this label if a selector named its key. */

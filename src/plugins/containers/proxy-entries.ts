@@ -1,5 +1,6 @@
 /** Chooses the endpoints on which the catalog lists containers by their labels of Traefik, and reports what is not listed. */
 import type { AgentContext } from "../../agent/components.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { addressesOf, type EndpointRecord, type LabelsAndHealth } from "../../model/endpoints/endpoint.ts"
@@ -40,7 +41,7 @@ export class ProxyEntries {
   /** Returns true if running containers may now have other entries. */
   applyBatch({ changes }: ChangeBatch): boolean {
     const { endpoints } = this.#deps.clusterState
-    for (const id of this.#verdicts.keys()) if (!endpoints.has(id)) this.#verdicts.delete(id)
+    keepOnly(this.#verdicts, endpoints)
     const isUpdated = changes.some(({ type, value }) => type === "network" && value?.updated)
     return this.#verdicts.size > 0 && isUpdated
   }

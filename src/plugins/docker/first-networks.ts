@@ -3,6 +3,7 @@
  * `HostConfig.NetworkMode`, which no call can change, and looks it up at each start (normalizeNetMode in moby's
  * daemon/container_operations.go). Any local network of that name lets the start pass.
  */
+import { keepOnly } from "../../base/collections.ts"
 import { nullIfNotFound } from "../../base/errors.ts"
 import { COMPOSE_ONE_OFF_LABEL } from "../../model/labels.ts"
 import { type DockerContainer, type DockerNetwork, hasVersion, isInSwarm, type ListedContainer } from "./docker-api.ts"
@@ -67,7 +68,7 @@ export class FirstNetworks {
     // The containers of an older engine are recorded too, because their first failure comes with its upgrade.
     const stillMoved = state.movedContainers.intersection(new Set(moved.map(({ Id }) => Id)))
     state.setMovedContainers(stillMoved.union(new Set(running.map(({ Id }) => Id))))
-    for (const id of this.#restarts.keys()) if (!state.movedContainers.has(id)) this.#restarts.delete(id)
+    keepOnly(this.#restarts, state.movedContainers)
     const engine = running.length > 0 ? await api.info() : null
     const refuses = engine !== null && hasVersion(engine, REFUSING_VERSIONS)
     this.#warnings = refuses ? running.map((each) => nextStartProblem(this.#c, each, isInSwarm(engine))) : []

@@ -1,4 +1,5 @@
 /** Repairs stopped containers that Docker would not start again by itself, and reports those that stay stopped. */
+import { keepOnly } from "../../base/collections.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { asOvlError, messageOf, nullIfNotFound } from "../../base/errors.ts"
 import {
@@ -68,8 +69,7 @@ export class StoppedContainers {
     await this.#firstNetworks.compare(ours)
     const stopped = ours.filter(({ State }) => STOPPED_STATES.includes(State))
     const stoppedIds = new Set(stopped.map(({ Id }) => Id))
-    for (const byId of [this.#warned, this.#failures])
-      for (const id of byId.keys()) if (!stoppedIds.has(id)) byId.delete(id)
+    for (const byId of [this.#warned, this.#failures]) keepOnly(byId, stoppedIds)
     this.#endpoints.macs.keepRefusals(stoppedIds)
     await this.#finishReconnection()
     for (const { Id, NetworkSettings } of stopped.filter(({ State }) => State === "exited"))

@@ -7,6 +7,7 @@ import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import { nextFreeIfname, resolveNamespace, tenantDiffers } from "../../agent/endpoints/target-namespace.ts"
 import type { LocalNode } from "../../agent/node-api.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"
@@ -95,7 +96,7 @@ export class FollowedContainers {
     const { node, dataplane } = this.#deps
     clearTimeout(this.#timer)
     const followed = this.#followed()
-    for (const id of this.#nameCheckAt.keys()) if (!node.clusterState.endpoints.has(id)) this.#nameCheckAt.delete(id)
+    keepOnly(this.#nameCheckAt, node.clusterState.endpoints)
     if (this.#closed || followed.length === 0) return
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS)
     for (const endpoint of followed) {

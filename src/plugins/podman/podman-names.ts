@@ -8,6 +8,7 @@ import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { FormerAddress, FormerAddresses } from "../../agent/reservations/former-addresses.ts"
 import { waitAtMost } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { asOvlError, messageOf } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { withNames } from "../../cluster/endpoints/rename.ts"
@@ -170,7 +171,7 @@ export class PodmanNames {
     // A container that has been stopped since before version 0.7.0 does not claim its names yet.
     const unclaimed = former.all.filter(({ manager, claim, withheld }) => manager === "podman" && !claim && !withheld)
     const ids = running.union(new Set(unclaimed.map(({ containerId }) => containerId)))
-    for (const id of this.#descriptions.keys()) if (!ids.has(id)) this.#descriptions.delete(id)
+    keepOnly(this.#descriptions, ids)
     for (const [id, description] of await describeContainers([...ids.difference(this.#descriptions)])) {
       this.#descriptions.set(id, description)
       if (description && !running.has(id)) nameHolders.claim(description.subject, { hasExited: true })

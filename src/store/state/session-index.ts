@@ -1,4 +1,5 @@
 /** The ids of sessions by a name, such as that of their node, without regard to case. In memory only. */
+import { addToGroup, deleteFromGroup } from "../../base/collections.ts"
 import { foldName } from "../../model/name-rule.ts"
 import type { Session } from "../store.ts"
 
@@ -16,15 +17,13 @@ export class SessionIndex {
   set(id: string, session: Session | undefined): void {
     const before = this.#nameOfId.get(id)
     if (before !== undefined) {
-      const ids = this.#idsOf.get(before)!
-      ids.delete(id)
-      if (ids.size === 0) this.#idsOf.delete(before)
+      deleteFromGroup(this.#idsOf, before, id)
       this.#nameOfId.delete(id)
     }
     if (session === undefined) return
     const name = foldName(this.#nameOf(session))
     this.#nameOfId.set(id, name)
-    this.#idsOf.set(name, (this.#idsOf.get(name) ?? new Set<string>()).add(id))
+    addToGroup(this.#idsOf, name, id)
   }
 
   countOf(name: string): number {

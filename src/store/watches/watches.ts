@@ -4,6 +4,7 @@
  * costs nothing for the others.
  */
 import { assert } from "../../base/assert.ts"
+import { partitionPoint } from "../../base/collections.ts"
 import { OvlError } from "../../base/errors.ts"
 import { WATCH_HISTORY_MAX_EVENTS, WATCHERS_MAX } from "../limits.ts"
 import type { Watch, WatchBatch, WatchEvent } from "../store.ts"
@@ -166,14 +167,8 @@ class HistoryRing {
 
   /** Returns the batches after `revision`. */
   after(revision: number): WatchBatch[] {
-    let low = this.#head
-    let high = this.#batches.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.#batches[middle]!.revision <= revision) low = middle + 1
-      else high = middle
-    }
-    return this.#batches.slice(low)
+    const first = partitionPoint(this.#batches, (batch) => batch.revision <= revision)
+    return this.#batches.slice(Math.max(first, this.#head))
   }
 
   #dropOldest(): void {

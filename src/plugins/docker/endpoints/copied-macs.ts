@@ -6,6 +6,7 @@
  * MAC of that address: neighbours have that pair in their caches, and the copied MAC may be another container's by now.
  */
 import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
+import { keepOnly } from "../../../base/collections.ts"
 import { refusedMacOf } from "../../../base/matched-texts.ts"
 import { macTaken } from "../../../cluster/endpoints/errors.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
@@ -56,7 +57,7 @@ export class CopiedMacs {
 
   /** Forgets the refused MACs of all containers but these. */
   keepRefusals(containerIds: ReadonlySet<string>): void {
-    for (const id of this.#refused.keys()) if (!containerIds.has(id)) this.#refused.delete(id)
+    keepOnly(this.#refused, containerIds)
   }
 
   /**

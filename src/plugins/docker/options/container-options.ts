@@ -3,6 +3,7 @@
  * are read from its API once the container runs.
  */
 import * as z from "zod"
+import { keepOnly } from "../../../base/collections.ts"
 import { messageOf } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, familyOf } from "../../../model/addresses/ip.ts"
 import { linkLocalOf, macOfAddress } from "../../../model/addresses/mac.ts"
@@ -53,7 +54,7 @@ export class ContainerOptions {
   /** Applies the options of all containers, which makes up for a restart and for failures. Never throws. */
   async compare(): Promise<void> {
     const { bindings } = this.#c.state
-    for (const id of this.#read.keys()) if (!bindings.has(id)) this.#read.delete(id)
+    keepOnly(this.#read, bindings)
     for (const id of [...bindings.keys()]) await this.#update(id)
   }
 

@@ -1,5 +1,6 @@
 /** The ports that containers publish with `-p` and `-P`. Docker leads them to the interface on docker_gwbridge. */
 import type { StateFiles } from "../../../agent/host/state-file.ts"
+import { keepOnly } from "../../../base/collections.ts"
 import { removePortTranslation } from "../../../kernel/gateway-bridge/linux-gateway-bridge.ts"
 import { listOf } from "../../../base/name-list.ts"
 import { isLoopbackOnly } from "../../../model/ports/port-mapping.ts"
@@ -34,7 +35,7 @@ export class DockerPorts {
   update(): void {
     const { state, dataplane } = this.context
     const bySandbox = bindingsBySandbox(state)
-    for (const sandbox of this.#tcpPorts.keys()) if (!bySandbox.has(sandbox)) this.#tcpPorts.delete(sandbox)
+    keepOnly(this.#tcpPorts, bySandbox)
     const containers = Array.from(bySandbox, ([sandbox, bindings]) => {
       const tcpPorts = this.#tcpPorts.get(sandbox) ?? this.#inspectedPorts(sandbox)
       return [sandbox, { endpointIds: bindings.map(({ id }) => id), tcpPorts }] as const
