@@ -8,6 +8,7 @@ import type { LocalNode } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import { restartWith } from "../linux/host/installed-service.ts"
+import { parseIpv4 } from "../model/addresses/ip.ts"
 import { canonicalDomain } from "../model/dns/domain.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import { isRestrictedToken, parseToken } from "../transport/tls/join-token.ts"
@@ -328,12 +329,7 @@ function isAddressOrLoopbackName(host: string): boolean {
   if (!parts) return false
   const [, ipv6, name = ""] = parts
   if (ipv6 !== undefined) return URL.canParse(`http://[${ipv6}]/`)
-  return name.toLowerCase() === "localhost" || isIpv4(name)
-}
-
-function isIpv4(text: string): boolean {
-  const bytes = text.split(".")
-  return bytes.length === 4 && bytes.every((byte) => /^(0|[1-9]\d{0,2})$/.test(byte) && Number(byte) <= 255)
+  return name.toLowerCase() === "localhost" || parseIpv4(name) !== null
 }
 
 function isOwnOrigin(origin: string, scheme: string, host: string): boolean {

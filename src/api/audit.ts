@@ -11,7 +11,6 @@ import { asOvlError } from "../base/errors.ts"
 import { fieldsWithoutSecrets } from "../base/secrets.ts"
 import { ADMINISTRATORS, Shares } from "../base/shares.ts"
 import type { Bindings } from "./request-context.ts"
-import { createHash } from "node:crypto"
 import type { Cluster } from "../cluster/cluster.ts"
 import { DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import { parseToken } from "../transport/tls/join-token.ts"
@@ -306,7 +305,7 @@ export class TokenIdentifier {
   async identify(request: Pick<AccessRequest, "target" | "headers">): Promise<string> {
     const token = presentedToken(request)
     if (token === null) return "nobody"
-    const hash = createHash("sha256").update(token).digest("base64")
+    const hash = Bun.SHA256.hash(token, "base64")
     const known = this.#known.get(hash)
     if (known && known.until > performance.now()) return known.who
     const caller = await this.#check(token)

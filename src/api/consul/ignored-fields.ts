@@ -1,6 +1,7 @@
 /**
  * Reports the fields of a request that had no effect. Consul refuses unknown fields, but releases of ovl accepted them.
  */
+import { dropOldest } from "../../base/drop-oldest.ts"
 import type { Log } from "../../base/log.ts"
 
 const HEADER = "X-Ovl-Ignored-Fields"
@@ -26,8 +27,7 @@ export class IgnoredFieldsLog {
   note(response: Response, path: string, log: Log): void {
     const fields = response.headers.get(HEADER)
     if (fields === null || this.#logged.has(fields)) return
-    if (this.#logged.size >= LOGGED_LISTS_MAX) this.#logged.delete(this.#logged.values().next().value!)
-    this.#logged.add(fields)
+    dropOldest(this.#logged.add(fields), LOGGED_LISTS_MAX)
     log.warn("fields of a request to Consul's API were ignored", { path, fields })
   }
 }

@@ -1,5 +1,4 @@
 /** Adds and removes names. Names use RULES_LOCK, under which `apply` and the removal of a network also change them. */
-import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { NAME_ID_CHARS, type NameRecord, type NameSettings } from "../../model/dns/name.ts"
@@ -24,7 +23,7 @@ import { type Decision, noChange, RULES_LOCK } from "../transactions.ts"
 
 /** Builds a name's record. Its id is a hash of the network and the name, so a network has each name only once. */
 export function newName(networkId: string, settings: NameSettings, created: string): NameRecord {
-  const id = createHash("sha256").update(`${networkId} ${settings.name}`).digest("hex").slice(0, NAME_ID_CHARS)
+  const id = Bun.SHA256.hash(`${networkId} ${settings.name}`, "hex").slice(0, NAME_ID_CHARS)
   return { id, networkId, ...settings, created }
 }
 

@@ -395,12 +395,10 @@ export class EndpointCreation {
   }
 
   #nameReservation(key: string, nodeId: string) {
-    const known = this.#names.get(key)
-    if (known) return known
-    const { value, unchanged } = this.#read<WorkloadName>(key)
-    const reservation = { record: value ?? { nodeId, endpointIds: [] }, unchanged, created: [] }
-    this.#names.set(key, reservation)
-    return reservation
+    return this.#names.getOrInsertComputed(key, () => {
+      const { value, unchanged } = this.#read<WorkloadName>(key)
+      return { record: value ?? { nodeId, endpointIds: [] }, unchanged, created: [] }
+    })
   }
 
   #endpointOf(created: EndpointRecord[], id: string): EndpointRecord {

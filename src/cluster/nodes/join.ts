@@ -2,7 +2,6 @@
  * The server's side of a join: checks the token, the name and the address, signs the node's certificate, and in one
  * commit adds the node to the cluster and counts the use of the token. A limited token makes a limited node.
  */
-import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
@@ -83,7 +82,7 @@ function joinedBefore(store: Store, request: JoinRequest): NodeRecord | null {
 }
 
 function joinHash({ csrPem }: JoinRequest): string {
-  return createHash("sha256").update(csrPem).digest("hex")
+  return Bun.SHA256.hash(csrPem, "hex")
 }
 
 function sign({ store }: ClusterContext, request: JoinRequest, node: NodeRecord): Promise<string> {

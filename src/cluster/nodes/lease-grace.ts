@@ -42,8 +42,10 @@ export class LeaseGrace {
   heardThrough(serverId: string, nodeIds: readonly string[]): void {
     if (!this.#isLeader) return
     for (const nodeId of nodeIds) this.#serverOf.set(nodeId, serverId)
-    const silence = this.#silences.get(serverId) ?? new Timer(this.#context.clock, () => this.#serverLost(serverId))
-    this.#silences.set(serverId, silence)
+    const silence = this.#silences.getOrInsertComputed(
+      serverId,
+      () => new Timer(this.#context.clock, () => this.#serverLost(serverId)),
+    )
     silence.set(SERVER_SILENT_MS)
   }
 

@@ -1,7 +1,6 @@
 /**
  * Adds and removes routes. Routes use RULES_LOCK, under which `apply` and the removal of a network also change them.
  */
-import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { isRouterEndpoint } from "../../model/endpoints/endpoint-kind.ts"
@@ -52,7 +51,7 @@ export function newRoute(
 }
 
 function digest(values: readonly unknown[], chars: number): string {
-  return createHash("sha256").update(JSON.stringify(values)).digest("hex").slice(0, chars)
+  return Bun.SHA256.hash(JSON.stringify(values), "hex").slice(0, chars)
 }
 
 /**

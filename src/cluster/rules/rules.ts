@@ -1,5 +1,4 @@
 /** Adds and removes rules. */
-import { createHash } from "node:crypto"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import * as keys from "../../model/store/keys.ts"
@@ -30,7 +29,7 @@ import { rulesOfLabels } from "../../model/rules/from-labels.ts"
  * Builds a rule's record. The id is a hash of the network and the settings, so a network cannot have two equal rules.
  */
 export function newRule(networkId: string, { from, to, ports }: RuleSettings, created: string): RuleRecord {
-  const id = createHash("sha256").update(ruleKey(networkId, { from, to, ports })).digest("hex").slice(0, RULE_ID_CHARS)
+  const id = Bun.SHA256.hash(ruleKey(networkId, { from, to, ports }), "hex").slice(0, RULE_ID_CHARS)
   return { id, networkId, from, to, ports, created }
 }
 

@@ -97,7 +97,7 @@ export class MembershipController {
   #updateKeptUpSince({ members }: ReplicationStatus, now: number): void {
     const keepingUp = new Set(members.filter((each) => !each.voter && keepsUp(each)).map(({ nodeId }) => nodeId))
     keepOnly(this.#keptUpSince, keepingUp)
-    for (const id of keepingUp) if (!this.#keptUpSince.has(id)) this.#keptUpSince.set(id, now)
+    for (const id of keepingUp) this.#keptUpSince.getOrInsert(id, now)
   }
 
   /**
@@ -158,8 +158,7 @@ export class MembershipController {
   async #finishRemoval(nodeId: string): Promise<void> {
     const { clock, removeNode } = this.#options
     const now = clock.monotonic()
-    const since = this.#leftRaftSince.get(nodeId) ?? now
-    this.#leftRaftSince.set(nodeId, since)
+    const since = this.#leftRaftSince.getOrInsert(nodeId, now)
     if (now - since < MEMBER_CHANGE_WAIT_MS) {
       await sleep(clock, MEMBERS_CHECK_MS)
       return

@@ -27,7 +27,7 @@ const GROUPS = 8
 const GROUP_DIGITS = 4
 const IPV4_PATTERN = /^(0|[1-9]\d{0,2})\.(0|[1-9]\d{0,2})\.(0|[1-9]\d{0,2})\.(0|[1-9]\d{0,2})$/
 const PREFIX_PATTERN = /^(0|[1-9]\d{0,2})$/
-const EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/64" }
+export const SUBNET_EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/64" }
 
 /** Parses an IPv4 address, or returns null. Leading zeros are refused, because some programs read them as octal. */
 export function parseIpv4(text: string): number | null {
@@ -160,14 +160,15 @@ export function familyOf(text: string): Family {
 export function parseSubnet(text: string, code: SubnetCode = "subnet_invalid"): Subnet {
   const slash = text.indexOf("/")
   const ip = parseIp(slash < 0 ? text : text.slice(0, slash))
-  if (ip === null) throw subnetError(code, text, "not a subnet", `write it as ${EXAMPLES[4]} or ${EXAMPLES[6]}`)
+  if (ip === null)
+    throw subnetError(code, text, "not a subnet", `write it as ${SUBNET_EXAMPLES[4]} or ${SUBNET_EXAMPLES[6]}`)
   const { family } = ip
   const bits = ADDRESS_BITS[family]
   const prefixText = slash < 0 ? "" : text.slice(slash + 1)
   const prefix = PREFIX_PATTERN.test(prefixText) ? Number(prefixText) : Number.NaN
   if (!(prefix <= bits)) {
     const why = `the prefix length must be a number from 0 to ${bits}`
-    throw subnetError(code, text, why, `write it as ${EXAMPLES[family]}`)
+    throw subnetError(code, text, why, `write it as ${SUBNET_EXAMPLES[family]}`)
   }
   const address = (ip.value >> BigInt(bits - prefix)) << BigInt(bits - prefix)
   const subnet: Subnet = { family, address, prefix }
@@ -191,7 +192,7 @@ export function hostOffset(address: string): bigint {
 /** Parses an IPv4 subnet as `parseSubnet` does, and refuses one of IPv6. */
 export function parseIpv4Subnet(text: string): Subnet {
   if (parseIpv4(bareIp(text)) !== null) return parseSubnet(text)
-  throw subnetError("subnet_invalid", text, "not an IPv4 subnet", `write it as ${EXAMPLES[4]}`)
+  throw subnetError("subnet_invalid", text, "not an IPv4 subnet", `write it as ${SUBNET_EXAMPLES[4]}`)
 }
 
 function subnetError(code: SubnetCode, text: string, why: string, correction: string): OvlError {

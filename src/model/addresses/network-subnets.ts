@@ -9,11 +9,12 @@ import {
   firstHostIp,
   formatIp,
   formatSubnet,
-  lastHostIp,
   isPointToPoint,
+  lastHostIp,
   parseIp,
   parseSubnet,
   type Subnet,
+  SUBNET_EXAMPLES,
   subnetContains,
   subnetContainsSubnet,
   subnetsOverlap,
@@ -34,7 +35,6 @@ const NOT_UNICAST = ["0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/8", "fe80::/
 )
 /** The prefix lengths of the smallest subnets that hold two endpoints. */
 const LONGEST_PREFIX: Record<Family, number> = { 4: 31, 6: 127 }
-const PRIVATE_EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/64" }
 
 /** Throws `subnet_invalid` for a subnet that is a single address, or not unicast. */
 export function checkSubnet(subnet: Subnet): void {
@@ -48,7 +48,7 @@ export function checkSubnet(subnet: Subnet): void {
   const clash = NOT_UNICAST.find((reserved) => subnetsOverlap(reserved, subnet))
   if (!clash) return
   throw new OvlError("subnet_invalid", `subnet ${text}: overlaps ${formatSubnet(clash)}, which has no host addresses`, {
-    hint: `choose one of the private ranges, such as ${PRIVATE_EXAMPLES[subnet.family]}`,
+    hint: `choose one of the private ranges, such as ${SUBNET_EXAMPLES[subnet.family]}`,
   })
 }
 

@@ -3,6 +3,7 @@
  * them. ovl's requests are recognised by their identifier and a token in their data.
  */
 import { assert } from "../../base/assert.ts"
+import { isSameList } from "../../base/same-list.ts"
 import type { Family } from "../addresses/ip.ts"
 
 export const ECHO_TOKEN_BYTES = 8
@@ -59,8 +60,7 @@ export function decodeEcho(
   const view = new DataView(message.buffer, message.byteOffset, message.byteLength)
   if (message[0] === REPLY[family]) {
     const data = message.subarray(HEADER_BYTES, HEADER_BYTES + ECHO_TOKEN_BYTES)
-    const ours =
-      view.getUint16(4) === identifier && data.length === token.length && data.every((b, i) => b === token[i])
+    const ours = view.getUint16(4) === identifier && isSameList(data, token)
     return ours ? { sequence: view.getUint16(6), why: null } : null
   }
   const why = icmpErrorText(family, message[0]!, message[1]!)

@@ -5,7 +5,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { ADDRESS_BITS, formatSubnet, parseIp } from "../../model/addresses/ip.ts"
+import { ADDRESS_BITS, formatSubnet, parseIp, subnetOfInterface } from "../../model/addresses/ip.ts"
 import { DOCKER_POOLS } from "../../model/addresses/subnet-choice.ts"
 
 const SNAP_SETTINGS = "/var/snap/docker/current/config/daemon.json"
@@ -125,8 +125,7 @@ function pathsIn(pattern: RegExp, texts: readonly string[]): string[] {
 function subnetOf(address: string, prefix: number): string[] {
   const ip = parseIp(address)
   if (ip === null || prefix === 0 || prefix > ADDRESS_BITS[ip.family]) return []
-  const hostBits = BigInt(ADDRESS_BITS[ip.family] - prefix)
-  return [formatSubnet({ family: ip.family, address: (ip.value >> hostBits) << hostBits, prefix })]
+  return [formatSubnet(subnetOfInterface(`${address}/${prefix}`))]
 }
 
 /** Returns the texts of configuration files without comments. Of a directory, only the `.conf` files count. */

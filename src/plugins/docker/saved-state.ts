@@ -5,6 +5,7 @@
 import * as z from "zod"
 import { STATE_FILES } from "../../agent/host/data-files.ts"
 import type { StateFile, StateFiles } from "../../agent/host/state-file.ts"
+import { dropOldest } from "../../base/drop-oldest.ts"
 
 const REMOVED_NETWORKS_MAX = 256
 const SAVE_DELAY_MS = 200
@@ -148,8 +149,8 @@ export class SavedState {
   }
 
   forgetNetwork(dockerId: string): void {
-    if (this.removed.size >= REMOVED_NETWORKS_MAX) this.removed.delete(this.removed.keys().next().value!)
     this.removed.set(dockerId, this.networks.get(dockerId) ?? "")
+    dropOldest(this.removed, REMOVED_NETWORKS_MAX)
     this.networks.delete(dockerId)
     this.chosen.delete(dockerId)
     for (const [subnet, owner] of this.pools) if (owner === dockerId) this.pools.delete(subnet)

@@ -4,8 +4,9 @@
  * file is shorter than its last page requires, also every page that the trees refer to. The layout is that of liblmdb's
  * mdb.c, data version 2, as lmdb-js 3.5 builds it for 64-bit little-endian machines.
  */
-import { closeSync, fstatSync, openSync, readSync } from "node:fs"
+import { fstatSync, openSync, readSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
+import { closeAfter } from "../../linux/libc.ts"
 
 const MAGIC = 0xbeefc0de
 const DATA_VERSION = 2
@@ -37,15 +38,12 @@ interface Meta {
 
 /** Returns whether the file holds a store; false if it is empty. Throws `data_foreign` or `data_corrupt`. */
 export function checkLmdbFile(path: string): boolean {
-  const fd = openSync(path, "r")
-  try {
+  return closeAfter(openSync(path, "r"), (fd) => {
     const { size } = fstatSync(fd)
     if (size === 0) return false
     new DataFile(path, fd, size).check()
     return true
-  } finally {
-    closeSync(fd)
-  }
+  })
 }
 
 class DataFile {

@@ -185,10 +185,9 @@ async function tagsByService(selection: CatalogPart, criteria: Criteria): Promis
   const all = await matching(selection, { ...criteria, hasTags: () => true }, flatJson)
   const tags = new Map<string, Set<string>>()
   await forEachInSlices(await criteria.filter(all), ({ ServiceName, ServiceTags, ServiceMeta }) => {
-    const union = tags.get(ServiceName) ?? new Set()
+    const union = tags.getOrInsert(ServiceName, new Set())
     // Traefik skips all instances of a name by these joined tags, before it judges each instance by its own.
     for (const tag of ServiceTags) if (!(ServiceMeta[NETWORK_META] && isHidingTag(tag))) union.add(tag)
-    tags.set(ServiceName, union)
   })
   return new Map(sortedBy(tags, ([name]) => name).map(([name, union]) => [name, [...union]]))
 }

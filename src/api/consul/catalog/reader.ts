@@ -43,8 +43,7 @@ export class CatalogReader {
   /** Returns this server's reader. Use it at once, because a restore replaces it. It throws the store's errors. */
   static async of(node: LocalNode, store: Store): Promise<CatalogReader> {
     for (;;) {
-      const reader = readers.get(store) ?? new CatalogReader(node, store)
-      readers.set(store, reader)
+      const reader = readers.getOrInsertComputed(store, () => new CatalogReader(node, store))
       await reader.registry.loaded.finally(() => reader.#dropIfEnded())
       if (!reader.registry.isEnded) return reader
     }

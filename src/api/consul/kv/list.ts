@@ -147,8 +147,7 @@ interface SharedView {
 }
 
 function shareView(store: Store, share: string): { view: View; release: () => void } {
-  const newest = views.get(store) ?? new Map<string, SharedView>()
-  views.set(store, newest)
+  const newest = views.getOrInsertComputed(store, () => new Map())
   if (newest.get(share)?.revision !== store.revision)
     newest.set(share, { view: store.view(share), revision: store.revision, readers: 0 })
   const acquired = newest.get(share)!

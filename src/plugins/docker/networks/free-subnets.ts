@@ -91,8 +91,7 @@ export class FreeSubnets {
       (inDocker && this.#besideRoutes(this.#query(family, prefix), [...inDocker, ...this.#offered]))
     if (this.#offersInRow === 1 && !local) await this.#c.node.hostRanges.refresh()
     const subnet = local ?? (await this.choose(family, prefix))
-    if (this.#offered.size >= OFFERS_MAX) this.#offered.delete(this.#offered.values().next().value!)
-    this.#offered.add(subnet)
+    dropOldest(this.#offered.add(subnet), OFFERS_MAX)
     return subnet
   }
 
