@@ -2,6 +2,7 @@
  * Builds the JSON of the API from the cluster state: references by id become names, and derived values (MTU, state of a
  * node) are added. Every node shows the same views.
  */
+import { hasFamily } from "./addresses/network-subnets.ts"
 import { aliasesOf } from "./endpoints/aliases.ts"
 import { ETHERNET_MTU_BYTES, MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../base/limits.ts"
 import type { ClusterState } from "./cluster-state.ts"
@@ -64,7 +65,7 @@ export function unhinderedMtu(clusterState: ClusterState, network: SizedNetwork,
 
 /** Returns the lowest MTU to which a path with a small MTU can reduce the network's. */
 export function lowestMtu({ mtu, subnets = [] }: SizedNetwork): number {
-  const hasIpv6 = subnets.length === 0 || subnets.some(({ subnet }) => familyOf(subnet) === 6)
+  const hasIpv6 = subnets.length === 0 || hasFamily(subnets, 6)
   return mtu || (hasIpv6 ? IPV6_MTU_MIN_BYTES : DHCP_MTU_MIN_BYTES)
 }
 
@@ -265,7 +266,7 @@ export function networkProblems(clusterState: ClusterState, network: NetworkReco
  */
 export function tooNarrowForIpv6(clusterState: ClusterState, network: NetworkRecord): Problem[] {
   const { name, subnets, secure, tenant } = network
-  if (!subnets.some(({ subnet }) => familyOf(subnet) === 6)) return []
+  if (!hasFamily(subnets, 6)) return []
   const narrowest = narrowestOf(clusterState, tenant)
   if (!narrowest) return []
   const { usesTunnel, isPreferred } = pathsOfNetwork(clusterState, network)

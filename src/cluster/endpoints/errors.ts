@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { macInUseText } from "../../base/matched-texts.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { subnetTexts } from "../../model/addresses/network-subnets.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
 import type { ReservationRecord } from "../../model/endpoints/reservation.ts"
@@ -16,14 +17,14 @@ export function addressOutsideSubnets(address: string, network: NetworkRecord): 
       kind: "invalid",
       hint: "leave it out, and set it inside the workload with `ip address add`",
     })
-  const own = network.subnets.map(({ subnet }) => subnet).filter((subnet) => familyOf(subnet) === familyOf(address))
+  const own = subnetTexts(network.subnets).filter((subnet) => familyOf(subnet) === familyOf(address))
   const why =
     own.length === 0
       ? `network ${network.name} has no IPv${familyOf(address)} subnet`
       : `outside the ${own.length > 1 ? "subnets" : "subnet"} ${own.join(", ")}`
   return new OvlError("address_invalid", `address ${address}: ${why}`, {
     kind: "invalid",
-    hint: `choose one in ${network.subnets.map(({ subnet }) => subnet).join(" or ")}`,
+    hint: `choose one in ${subnetTexts(network.subnets).join(" or ")}`,
   })
 }
 

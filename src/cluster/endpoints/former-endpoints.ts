@@ -3,9 +3,9 @@
  * `ovl run`, with their MACs. An endpoint of the same kind and name, on any node, gets the values that are
  * still free; nothing is reserved.
  */
-import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isGuest } from "../../model/endpoints/endpoint-kind.ts"
 import * as keys from "../../model/store/keys.ts"
 import { foldName } from "../../model/names.ts"
@@ -52,7 +52,7 @@ export function rememberEndpoints(store: Records, removed: readonly EndpointReco
 }
 
 function entryOf(endpoint: EndpointRecord): FormerEndpoint {
-  const entry = { name: foldName(endpoint.workload), addresses: addressesOf(endpoint).map(bareIp) }
+  const entry = { name: foldName(endpoint.workload), addresses: bareAddressesOf(endpoint) }
   return { ...entry, mac: keys.hasMacKey(endpoint) ? endpoint.mac : null }
 }
 

@@ -3,8 +3,7 @@
  * entries. It is used wherever endpoints are removed: by themselves, with their network, or with their node.
  */
 import { assert } from "../../base/assert.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { type NetworkCursor, releaseAll } from "../../model/addresses/ipam.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { Compare, Operation } from "../../store/store.ts"
@@ -77,7 +76,7 @@ function releaseAddresses(store: Records, networkId: string, endpoints: Endpoint
   const key = keys.addressCursorKey(networkId)
   const { value, unchanged } = readVersioned<NetworkCursor>(store, key)
   assert(network && value, `network ${networkId} has endpoints but no record`)
-  const cursor = releaseAll(network, value, endpoints.flatMap(addressesOf).map(bareIp))
+  const cursor = releaseAll(network, value, endpoints.flatMap(bareAddressesOf))
   changes.compare.push(unchanged)
   changes.operations.push(put(key, cursor), ...rememberEndpoints(store, endpoints))
 }

@@ -3,9 +3,9 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
-import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"
-import { addressesOf, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import { isGuest } from "../../model/endpoints/endpoint-kind.ts"
 import { fairShare, isWithinShare } from "../../model/tenants/fair-share.ts"
 import * as keys from "../../model/store/keys.ts"
@@ -75,7 +75,7 @@ export function withPredecessor(store: Store, taken: Taken | null, request: Endp
     !request.addresses.some((each) => familyOf(each) === familyOf(address)) &&
     !isRouter(readRecord(store, "networks", networkId)!, [address])
   const mac = request.mac ?? (isGuest(request.spec) && keys.hasMacKey(former) ? former.mac : null)
-  return { ...request, addresses: [...request.addresses, ...addressesOf(former).map(bareIp).filter(isOpen)], mac }
+  return { ...request, addresses: [...request.addresses, ...bareAddressesOf(former).filter(isOpen)], mac }
 }
 
 /** Returns the locks that a takeover needs. NODES_LOCK orders the takeover against the failed node's removal. */
@@ -116,7 +116,7 @@ export function takeoverRecords(
   created: string,
 ): TakeoverRecord[] {
   const lost = [
-    ...endpoints.map((each) => ({ ...each, addresses: addressesOf(each).map(bareIp) })),
+    ...endpoints.map((each) => ({ ...each, addresses: bareAddressesOf(each) })),
     ...reservations.map((each) => ({ ...each, workload: each.container, mac: macOfAddress(each.addresses[0]!) })),
   ]
   return lost.map(({ id, networkId, nodeId, workload, addresses, mac }) => ({

@@ -3,9 +3,8 @@
  * The network's workloads return one by one. With a new cursor, the first other endpoint, such as the router of a
  * route, would get an address that one of these workloads had.
  */
-import { bareIp } from "../../model/addresses/ip.ts"
 import { NEW_CURSOR, type NetworkCursor, releaseAll } from "../../model/addresses/ipam.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { addressCursorKey, FORMER_CURSORS_PREFIX } from "../../model/store/keys.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Operation } from "../../store/store.ts"
@@ -34,7 +33,7 @@ function fingerprintOf({ tenant, name, subnets, ipRange }: NetworkRecord): strin
  */
 export function rememberCursor(store: Records, network: NetworkRecord, endpoints: EndpointRecord[]): Operation[] {
   const stored = read<NetworkCursor>(store, addressCursorKey(network.id)) ?? NEW_CURSOR
-  const cursor = releaseAll(network, stored, endpoints.flatMap(addressesOf).map(bareIp))
+  const cursor = releaseAll(network, stored, endpoints.flatMap(bareAddressesOf))
   if (Bun.deepEquals(cursor, NEW_CURSOR)) return []
   const key = formerCursorKey(network)
   const dropped = [...entriesWithPrefix(store, FORMER_CURSORS_PREFIX)]

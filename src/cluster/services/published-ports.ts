@@ -3,6 +3,7 @@
  * service and no endpoint may publish the same port. A limited node opens only the ports of its own tenants' services.
  */
 import { PORT_MAX, VNI_FIRST, VNI_MAX } from "../../base/limits.ts"
+import { hasFamily } from "../../model/addresses/network-subnets.ts"
 import * as keys from "../../model/store/keys.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { isIpv6Only, type PortMapping, portTaken } from "../../model/ports/port-mapping.ts"
@@ -34,7 +35,7 @@ export function checkPublishable(store: Records, network: NetworkRecord, { id, n
       `network ${network.name} is internal and publishes no ports`,
       "leave out -p",
     )
-  if (publish.some(isIpv6Only) && !network.subnets.some(({ subnet }) => subnet.includes(":")))
+  if (publish.some(isIpv6Only) && !hasFamily(network.subnets, 6))
     throw serviceInvalid(`service ${name}`, `network ${network.name} has no IPv6 subnet`, "publish on an IPv4 address")
   checkNotOfServices(store, publish, (service) => service.id !== id)
   for (const { mapping, owner } of indexOf(store, EndpointPorts).overlapping(publish)) {

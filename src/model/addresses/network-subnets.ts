@@ -226,3 +226,13 @@ export function subnetOfAddress(subnets: NetworkRecord["subnets"], address: stri
  * they never leave a node. A network with egress must not overlap the pool.
  */
 export const EGRESS_IPV6_POOL: Subnet = parseSubnet("fd6f:766c:6777::/48")
+
+type Subnets = readonly { subnet: string }[]
+
+export function hasFamily(subnets: Subnets, family: Family): boolean {
+  return subnets.some(({ subnet }) => familyOf(subnet) === family)
+}
+
+export function subnetTexts(subnets: Subnets): string[] {
+  return subnets.map(({ subnet }) => subnet)
+}

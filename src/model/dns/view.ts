@@ -1,9 +1,9 @@
 /** The view of a name, and the warnings about a name that cannot work as its author expects. */
-import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
-import { subnetOfAddress } from "../addresses/network-subnets.ts"
+import { familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
+import { hasFamily, subnetOfAddress } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { tenantField } from "../name-rule.ts"
 import { namesOfNetwork, type NetworkRecord } from "../networks/network.ts"
 import { destinationsOf } from "../routing/settings.ts"
@@ -77,7 +77,7 @@ function obstacleTo(clusterState: ClusterState, network: NetworkRecord, server: 
   const isEgress = !isRouted && !subnetOfAddress(subnets, server)
   if (isEgress && (internal || [...clusterState.endpointsOf(id)].some(isWireguardClient))) {
     const why = `${internal ? "an internal network has" : "WireGuard clients have"} no way to ${server} without a route`
-    if (!subnets.some(({ subnet }) => familyOf(subnet) === familyOf(server)))
+    if (!hasFamily(subnets, familyOf(server)))
       return {
         why,
         hint: `the network has no IPv${familyOf(server)} subnet; give the server's address of the other family`,
@@ -87,7 +87,7 @@ function obstacleTo(clusterState: ClusterState, network: NetworkRecord, server: 
   const allowsDns = [...clusterState.rulesOf(id)]
     .filter(({ ports }) => ports.length === 0 || hasPort(ports.map(parseRulePort), "udp", DNS_PORT))
     .some(({ to }) => (to === "any" ? !isEgress : selectsAddress(clusterState, network, to, server)))
-  const endpoint = [...clusterState.endpointsOf(id)].find((each) => addressesOf(each).map(bareIp).includes(server))
+  const endpoint = [...clusterState.endpointsOf(id)].find((each) => bareAddressesOf(each).includes(server))
   if (allowsDns || !(isEgress ? closedEgress : lockedEnds(clusterState, network)({ address: server, endpoint })))
     return null
   const why = `${isEgress ? "egress" : "the network"} is closed, and no rule allows port 53 of ${server}`
@@ -110,7 +110,7 @@ function selectsAddress(clusterState: ClusterState, { id }: NetworkRecord, to: s
 }
 
 function bareAddresses(endpoints: readonly EndpointRecord[]): string[] {
-  return endpoints.flatMap((each) => addressesOf(each).map(bareIp))
+  return endpoints.flatMap(bareAddressesOf)
 }
 
 /** Whether a rule lets a workload with closed egress look up at least one name of the zone. */

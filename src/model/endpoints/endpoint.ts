@@ -239,6 +239,11 @@ export function addressesOf({ ip, ip6 }: Pick<EndpointRecord, "ip" | "ip6">): st
   return ip6 ? [ip, ip6] : [ip]
 }
 
+/** An endpoint's addresses without their prefix lengths. */
+export function bareAddressesOf(endpoint: Pick<EndpointRecord, "ip" | "ip6">): string[] {
+  return addressesOf(endpoint).map(bareIp)
+}
+
 /** Returns `ip` and `ip6` without prefix lengths, the form in which a request asks for these addresses. */
 export function bareAddresses({ ip, ip6 }: Pick<EndpointRecord, "ip" | "ip6">): Record<"ip" | "ip6", string | null> {
   return { ip: ip && bareIp(ip), ip6: ip6 ? bareIp(ip6) : null }

@@ -1,7 +1,7 @@
 /** Converts the entries of a file to requests, and records to entries. */
 import { sortedBy } from "../../base/sort.ts"
 import { durationMs } from "../../base/duration.ts"
-import { NONE, subnetRequest } from "../addresses/network-subnets.ts"
+import { NONE, subnetRequest, subnetTexts } from "../addresses/network-subnets.ts"
 import { gatewaysOf, hasNoSubnet, type NetworkRecord, type NetworkSpec } from "../networks/network.ts"
 import { publishOption } from "../ports/port-mapping-text.ts"
 import { type RouteSettings, routeSettings } from "../routing/settings.ts"
@@ -102,7 +102,7 @@ export function requestOfEntry(name: string, entry: ServiceEntry): SettingsReque
 export function entryOfNetwork(network: Omit<NetworkRecord, "id" | "name" | "tenant" | "created">): NetworkEntry {
   const labels = sortedBy(Object.entries(network.labels), ([key]) => key)
   return {
-    subnet: oneOrList(network.subnets.map(({ subnet }) => subnet)) ?? NONE,
+    subnet: oneOrList(subnetTexts(network.subnets)) ?? NONE,
     gateway: hasNoSubnet(network) ? undefined : (oneOrList(gatewaysOf(network)) ?? NONE),
     router: oneOrList(network.routers ?? []),
     "ip-range": network.ipRange ?? undefined,

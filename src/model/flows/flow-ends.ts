@@ -2,7 +2,7 @@
 import { bareIp, type Family, familyOf, parseIp, parseSubnet, whyNotAssignable } from "../addresses/ip.ts"
 import { aliasesOf } from "../endpoints/aliases.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { addressesOf } from "../endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf } from "../endpoints/endpoint.ts"
 import { namespaceProgramOf } from "../endpoints/endpoint-kind.ts"
 import { identityOf, needsIdentity, presumedIdentityOf, programOf } from "../endpoints/lasting-identity.ts"
 import {
@@ -247,7 +247,7 @@ export class FlowEnds {
     )
     // Another workload may get the address, so it stands only for a workload whose names all mean something else.
     const hasName = unit || [texts.alias, texts.name, texts.changingName].some(({ length }) => length > 0)
-    const addresses = hasName || !this.#present.has(traits) ? [] : addressesOf(traits).map(bareIp)
+    const addresses = hasName || !this.#present.has(traits) ? [] : bareAddressesOf(traits)
     if (addresses.length > 0) groups.push({ selectors: addresses, rank: RANKS.address, ends: new Set([end]) })
     return [...(unit ? [unit] : []), ...groups.sort((a, b) => a.rank - b.rank)]
   }
@@ -340,7 +340,7 @@ export class FlowEnds {
   #keysOf(end: FlowEnd): string[] {
     return this.#keysOfEnd.getOrInsertComputed(end, () => {
       const traits = this.traitsOf(end)
-      return ["outside", "consul", ...ruleKeysOf(traits), ...addressesOf(traits).map(bareIp)]
+      return ["outside", "consul", ...ruleKeysOf(traits), ...bareAddressesOf(traits)]
     })
   }
 

@@ -1,7 +1,7 @@
 /** Checks whether the nodes can carry a network. */
 import { OvlError } from "../../base/errors.ts"
-import { familyOf, formatSubnet, parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
-import { EGRESS_IPV6_POOL } from "../addresses/network-subnets.ts"
+import { formatSubnet, parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
+import { EGRESS_IPV6_POOL, hasFamily } from "../addresses/network-subnets.ts"
 import type { NetworkRecord, NetworkSpec } from "./network.ts"
 import type { NodeRecord } from "../nodes/node.ts"
 import { IPV6_MTU_MIN_BYTES, narrowestNode, overlayMtu, vxlanOverhead } from "../views.ts"
@@ -32,7 +32,7 @@ export function checkIpv6Fits(
 ): void {
   const members = [...nodes].filter(({ state }) => state === "member")
   const [widest] = members.sort((a, b) => overlayMtu(b) - overlayMtu(a))
-  if (!widest || !subnets.some(({ subnet }) => familyOf(subnet) === 6)) return
+  if (!widest || !hasFamily(subnets, 6)) return
   const carried = mtu || overlayMtu(widest, secure)
   if (carried >= IPV6_MTU_MIN_BYTES) return
   const needed = IPV6_MTU_MIN_BYTES + vxlanOverhead(widest, secure)

@@ -1,6 +1,6 @@
 /** The change of an unencrypted network into a secure one: the nodes that it concerns, and what forbids it. */
 import { OvlError, SubjectError } from "../../base/errors.ts"
-import { familyOf } from "../addresses/ip.ts"
+import { hasFamily } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { memberNodes } from "../nodes/members.ts"
 import type { NodeRecord } from "../nodes/node.ts"
@@ -31,7 +31,7 @@ export function checkMayBeSecure(clusterState: ClusterState, networks: readonly 
 }
 
 function checkMtu(clusterState: ClusterState, { id, name, mtu, subnets, tenant }: NetworkRecord): void {
-  const hasIpv6 = subnets.some(({ subnet }) => familyOf(subnet) === 6)
+  const hasIpv6 = hasFamily(subnets, 6)
   const needed = mtu || (hasIpv6 ? IPV6_MTU_MIN_BYTES : 0)
   const withEndpoint = new Set(clusterState.nodesOf(id))
   // As at a creation, a fixed MTU must fit every node that may join.

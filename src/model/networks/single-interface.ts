@@ -1,7 +1,7 @@
 /** `--single-interface`: Docker's containers leave by the network's gateway, which has their egress interfaces. */
 import type { ClusterState } from "../cluster-state.ts"
 import { isOfDockerDriver } from "../endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import type { NetworkRecord } from "./network.ts"
 import { bareIp } from "../addresses/ip.ts"
 import { subnetOfAddress } from "../addresses/network-subnets.ts"
@@ -23,7 +23,7 @@ export function hasGatewayEgress({ networks }: Pick<ClusterState, "networks">, e
 export function leavingEndpoint(clusterState: ClusterState, endpoint: EndpointRecord, source: string): EndpointRecord {
   const leaving = clusterState
     .endpointsOfWorkloadOn(endpoint.nodeId, endpoint.workload, endpoint.tenant)
-    .find((each) => hasGatewayEgress(clusterState, each) && addressesOf(each).map(bareIp).includes(source))
+    .find((each) => hasGatewayEgress(clusterState, each) && bareAddressesOf(each).includes(source))
   return leaving ?? (hasGatewayEgress(clusterState, endpoint) ? { ...endpoint, egress: null } : endpoint)
 }
 

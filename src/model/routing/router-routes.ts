@@ -13,7 +13,7 @@ import {
   whyNotAssignable,
   withoutPrefix,
 } from "../addresses/ip.ts"
-import { subnetOfAddress } from "../addresses/network-subnets.ts"
+import { subnetOfAddress, subnetTexts } from "../addresses/network-subnets.ts"
 import type { EndpointRecord, EndpointRoute } from "../endpoints/endpoint.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { newProblem, type Problem } from "../problem.ts"
@@ -69,7 +69,7 @@ export function parseRouters(texts: readonly string[], subnets: NetworkRecord["s
 
 /** Checks that a router's address is an assignable address of one of the subnets, and returns it in canonical form. */
 function checkRouter(text: string, subnets: NetworkRecord["subnets"], subject: string): string {
-  const listed = subnets.map(({ subnet }) => subnet).join(" or ")
+  const listed = subnetTexts(subnets).join(" or ")
   const hint = listed
     ? `name the address of a workload or guest in ${listed}`
     : "a router needs a network with --subnet"

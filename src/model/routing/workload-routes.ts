@@ -1,7 +1,7 @@
 /** Computes the kernel routes that a workload's namespace gets from the routes of its networks. Pure. */
 import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { isGuest, isHost, isRouterEndpoint, kindOf } from "../endpoints/endpoint-kind.ts"
 import { selects } from "../services/members.ts"
 import { parseSelector, type Selector } from "../services/selector.ts"
@@ -99,7 +99,7 @@ export function workloadRoutes(
       routes.getOrInsertComputed(dst, () => ({ dst, hop: hopOf(endpoint, routerOf(route), dst) }))
   return {
     routes: [...routes.values()],
-    addresses: endpoints.flatMap(addressesOf).map(bareIp),
+    addresses: endpoints.flatMap(bareAddressesOf),
     published: publishedPorts(clusterState, endpoints),
     isGuest: endpoints.some(isGuest),
   }

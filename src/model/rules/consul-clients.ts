@@ -1,8 +1,7 @@
 /** Decides which addresses may use Consul's API at a network's gateway on one node. */
-import { bareIp } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isRouterEndpoint } from "../endpoints/endpoint-kind.ts"
-import { addressesOf } from "../endpoints/endpoint.ts"
+import { bareAddressesOf } from "../endpoints/endpoint.ts"
 import { CONSUL_PORT } from "../networks/consul-mode.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { CONSUL_SELECTOR } from "../services/selector.ts"
@@ -30,7 +29,7 @@ export function consulClients(
   const clients = new Map<string, ConsulClient>()
   for (const endpoint of clusterState.endpointsOfNode(nodeId)) {
     if (endpoint.networkId !== network.id || isRouterEndpoint(endpoint)) continue
-    for (const address of addressesOf(endpoint).map(bareIp)) {
+    for (const address of bareAddressesOf(endpoint)) {
       const connection: Connection = { from: { address, endpoint }, to: CONSUL_END, protocol: "tcp", port: CONSUL_PORT }
       const isAllowed = !network.closed || rules.some((rule) => allows(rule, connection))
       clients.set(address, { endpointId: endpoint.id, workload: endpoint.workload, isAllowed })

@@ -3,6 +3,7 @@
  * address which a node does not know yet is locked. So are broadcasts and multicast groups, which reach the targets too.
  */
 import { parseSubnet } from "../addresses/ip.ts"
+import { subnetTexts } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { ruleSelects, type RuleSubject } from "./selection.ts"
 import { type ContainerIdentity, isWithoutNames } from "../endpoints/container-identity.ts"
@@ -38,7 +39,7 @@ export function openPartOf(clusterState: ClusterState, network: Network): OpenPa
   const routed = routers ? ALL_ADDRESSES : [...clusterState.routesOf(id)].flatMap(destinationsOf)
   return {
     targets: closedTo.flatMap((text) => targetSelectors(clusterState, id, text)),
-    subnets: subnets.map(({ subnet }) => subnet),
+    subnets: subnetTexts(subnets),
     routed: [...new Set(routed)].sort(),
   }
 }

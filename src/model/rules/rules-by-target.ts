@@ -1,9 +1,9 @@
 /**
  * Indexes a network's rules by their `to`, so that the warnings about a service read only the rules that concern it.
  */
-import { bareIp, subnetSize } from "../addresses/ip.ts"
+import { subnetSize } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { foldName } from "../names.ts"
 import { formatSelector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
@@ -33,7 +33,7 @@ export class RulesByTarget {
 
   /** Returns all rules that lead to the service or to one of the endpoints, and possibly other rules too. */
   reaching(service: ServiceRecord, endpoints: readonly EndpointRecord[]): RuleRecord[] {
-    const keys = endpoints.flatMap((each) => [...ruleKeysOf(each), ...addressesOf(each).map(bareIp)])
+    const keys = endpoints.flatMap((each) => [...ruleKeysOf(each), ...bareAddressesOf(each)])
     return this.#find([`service ${service.id}`, ...new Set(keys)])
   }
 

@@ -2,6 +2,7 @@
 import { shellWord } from "../../base/shell-word.ts"
 import { nameHint } from "../../base/nearest.ts"
 import { parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
+import { subnetTexts } from "../addresses/network-subnets.ts"
 import { DNS_PORT } from "../dns/queries.ts"
 import { aliasesOf } from "../endpoints/aliases.ts"
 import type { ClusterState } from "../cluster-state.ts"
@@ -158,7 +159,7 @@ function selectsNothing(clusterState: ClusterState, network: NetworkRecord, text
   // On a network with a router, any address may be behind that router.
   if (routers) return false
   const routed = [...clusterState.routesOf(id)].flatMap(destinationsOf)
-  const ranges = [...subnets.map(({ subnet }) => subnet), ...routed, ...SHARED_RANGES]
+  const ranges = [...subnetTexts(subnets), ...routed, ...SHARED_RANGES]
   return !ranges.some((range) => subnetsOverlap(parseSubnet(range), selector.subnet))
 }
 

@@ -1,8 +1,8 @@
 /** The members of a service and their health, as a function of the cluster state and of a node's findings. */
 import { isSecondCopy } from "../endpoints/container-identity.ts"
-import { bareIp, type Family, familyOf } from "../addresses/ip.ts"
+import { type Family, familyOf } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { endpointsByNode, selectorNamesOf } from "../endpoints/references.ts"
 import { DEFAULT_TENANT } from "../names.ts"
 import { type Findings, isSilent, NO_FINDINGS, type Verdict } from "./findings.ts"
@@ -335,7 +335,7 @@ function memberView(
   id: string,
 ): ServiceView["members"][number] {
   const { endpoint, health, failsIn, unserved } = member
-  const [ip, ip6] = firstAndIpv6(addressesOf(endpoint).map(bareIp))
+  const [ip, ip6] = firstAndIpv6(bareAddressesOf(endpoint))
   const node = clusterState.nameOf("nodes", endpoint.nodeId)
   const limits = { ...(failsIn && { failsIn }), ...(unserved && { unserved: unserved.why }) }
   const view = { name: endpoint.name, node, ip, ip6, health, output: member.output, ...limits }

@@ -1,5 +1,5 @@
 /** The MTU of the tunnel between a node and its WireGuard clients. */
-import { familyOf } from "../addresses/ip.ts"
+import { hasFamily } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { IPV6_MTU_MIN_BYTES } from "../views.ts"
@@ -19,7 +19,7 @@ const PADDING_BYTES = 16
 export function clientDeviceMtu(clusterState: ClusterState, { subnets }: NetworkRecord, nodeId: string): number {
   const room = (clusterState.nodes.get(nodeId)?.underlayMtu ?? Infinity) - OVERHEAD_BYTES
   if (room >= WIREGUARD_MTU_BYTES) return WIREGUARD_MTU_BYTES
-  const hasIpv6 = subnets.some(({ subnet }) => familyOf(subnet) === 6)
+  const hasIpv6 = hasFamily(subnets, 6)
   return Math.max(room - (room % PADDING_BYTES), hasIpv6 ? IPV6_MTU_MIN_BYTES : 0)
 }
 

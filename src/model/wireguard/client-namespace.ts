@@ -1,6 +1,6 @@
 /** The client namespace of a network on one node: it has one WireGuard device, and an interface for each client. */
-import { bareIp, familyOf } from "../addresses/ip.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { familyOf } from "../addresses/ip.ts"
+import { bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { NamespacePath } from "../kernel/dataplane.ts"
 import type { PortMapping } from "../ports/port-mapping-text.ts"
@@ -48,7 +48,7 @@ export interface ClientNamespaceState extends ClientDevice {
  * namespace routes by source. Returns null for other endpoints.
  */
 export function namespaceSource(endpoint: EndpointRecord, to: string): string | null {
-  const own = isWireguardClient(endpoint) ? addressesOf(endpoint).map(bareIp) : []
+  const own = isWireguardClient(endpoint) ? bareAddressesOf(endpoint) : []
   return own.find((address) => familyOf(address) === familyOf(to)) ?? null
 }
 

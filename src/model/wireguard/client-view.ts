@@ -1,16 +1,8 @@
 /** The settings of a WireGuard client, as a function of the cluster state. */
-import {
-  bareIp,
-  familyOf,
-  formatSubnet,
-  hostPrefix,
-  parseIp,
-  parseSubnet,
-  type Subnet,
-  subnetSize,
-} from "../addresses/ip.ts"
+import { familyOf, formatSubnet, hostPrefix, parseIp, parseSubnet, type Subnet, subnetSize } from "../addresses/ip.ts"
+import { subnetTexts } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
 import { candidateAddresses, isPrivateAddress } from "../nodes/node-addresses.ts"
 import type { RouteRecord } from "../routing/route.ts"
@@ -42,14 +34,14 @@ export function clientView(
   const { owner, nodeId } = endpoint
   const network = clusterState.networks.get(endpoint.networkId)
   if (!owner?.server || !network) return undefined
-  const own = addressesOf(endpoint).map(bareIp)
+  const own = bareAddressesOf(endpoint)
   const view = {
     addresses: own.map(hostPrefix),
     nameServers: owner.nameServers ?? defaultNameServers(network, own),
     mtu:
       owner.mtu ?? Math.min(networkMtu(clusterState, network, nodeId), clientDeviceMtu(clusterState, network, nodeId)),
     // The subnets are listed even with a default route, so that they win over a client's LAN that contains them.
-    allowedIps: network.subnets.map(({ subnet }) => subnet),
+    allowedIps: subnetTexts(network.subnets),
     omittedIps: [],
   }
   const destinations = routesOfEndpoint(clusterState, endpoint, routes).map(({ to }) => to)

@@ -11,9 +11,8 @@ import type { Events, LocalNode } from "../../agent/node-api.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import type { Bandwidth } from "../../model/kernel/dataplane.ts"
-import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isDomainName } from "../../model/endpoints/aliases.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { PODMAN_NAMESPACE } from "../../model/endpoints/pods.ts"
@@ -171,7 +170,7 @@ function rememberAddresses(
     containerId: owner.id,
     name,
     manager: isOfPodman({ owner, netns }) ? "podman" : null,
-    addresses: addressesOf(endpoint).map(bareIp),
+    addresses: bareAddressesOf(endpoint),
     fixed,
     restarts: false,
   })

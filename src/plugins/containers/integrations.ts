@@ -1,6 +1,6 @@
 /** The runtimes for which `ovl install` can put files in place, and the file of a network for each. */
 import * as z from "zod"
-import { familyOf } from "../../model/addresses/ip.ts"
+import { hasFamily } from "../../model/addresses/network-subnets.ts"
 import { CNI_DIRECTORY, configText, FILE_PREFIX, isOwnConfig } from "../cni/config-files.ts"
 import { CHOICE_FILE, defaultNetworkFiles } from "../cni/default-network.ts"
 import { SOCKET_OPTION } from "../podman/program.ts"
@@ -40,7 +40,7 @@ export function podmanNetwork({ id, name, tenant, subnets, internal, labels, cre
     created,
     subnets: subnets.map(({ subnet, gateway }) => ({ subnet, gateway: gateway ?? undefined })),
     ...(routes.length > 0 && { routes }),
-    ipv6_enabled: subnets.some(({ subnet }) => familyOf(subnet) === 6),
+    ipv6_enabled: hasFamily(subnets, 6),
     internal,
     dns_enabled: false,
     labels,

@@ -25,7 +25,7 @@ import type { DockerPorts } from "./options/docker-ports.ts"
 import { type GatewayPorts, portMapSchema } from "./options/gateway-ports.ts"
 import type { GroupRoutes } from "./options/group-routes.ts"
 import { routesAtGateway } from "../../model/networks/single-interface.ts"
-import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { subnetOfAddress, subnetTexts } from "../../model/addresses/network-subnets.ts"
 
 /** Route type of libnetwork: the destination is on the link. */
 const CONNECTED_ROUTE = 1
@@ -68,7 +68,7 @@ export function networkCalls(mirror: NetworkMirror): PluginCalls {
     "NetworkDriver.CreateNetwork": async (params) => {
       const network = newNetwork(creationSchema.parse(params))
       const { defaultSubnets, reserved } = mirror.adoption
-      const subnets = network.pools.map(({ subnet }) => subnet)
+      const subnets = subnetTexts(network.pools)
       if (defaultSubnets.observe(network.options, subnets))
         return { Err: "ovl only asked for the next default subnet; no fault" }
       await mirror.created(network).finally(() => defaultSubnets.answered(network.dockerId))
@@ -154,7 +154,7 @@ export function endpointCalls(
       const network = node.clusterState.get("networks", endpoint.networkId)
       // Docker refuses an address that any route overlaps. So the blocking routes that a secure network has left in a
       // running container are moved out of its main table.
-      const subnets = network.subnets.map(({ subnet }) => subnet)
+      const subnets = subnetTexts(network.subnets)
       kernel.tunnel.admitSubnets(sandbox, subnets, "overlapping")
       const others = endpoints.inSandbox(sandbox).filter(({ id }) => id !== endpoint.id)
       const hasMulticast = others.some(({ networkId }) => node.clusterState.networks.get(networkId)?.multicast)
@@ -208,7 +208,7 @@ export function endpointCalls(
  */
 function joinAnswer(endpoint: EndpointRecord, network: NetworkRecord, hasMulticast: boolean, DstName?: string) {
   const addresses = addressesOf(endpoint)
-  const subnets = network.subnets.map(({ subnet }) => subnet)
+  const subnets = subnetTexts(network.subnets)
   const multicast = network.multicast && !hasMulticast ? multicastRoutes(addresses) : []
   const onLink = [
     ...subnetsWithoutAddress(addresses, subnets),

@@ -3,7 +3,7 @@ import type { StateFiles } from "../../agent/host/state-file.ts"
 import { asOvlError, nullIfNotFound } from "../../base/errors.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
 import type { FormerEndpoint } from "../containers/returning-endpoints.ts"
 import { DockerApi, type DockerContainer, type DockerNetwork, hasRestartPolicy } from "./docker-api.ts"
@@ -54,7 +54,7 @@ export function reconnectContainers(
       await api.disconnect(network.Id, container.Id)
     }
     const { Id: containerId, Name: name } = container
-    const addresses = addressesOf(endpoint).map(bareIp)
+    const addresses = bareAddressesOf(endpoint)
     const restarts = hasRestartPolicy(container)
     if (!settings)
       former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, fixed: false, restarts })

@@ -13,7 +13,7 @@ import {
   subnetContains,
   subnetSize,
 } from "../../model/addresses/ip.ts"
-import { chooseGateway } from "../../model/addresses/network-subnets.ts"
+import { chooseGateway, hasFamily } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts"
 import { commandIn, qualifiedName } from "../../model/tenants/tenant.ts"
 import type { ContainerHost } from "../containers/container-attachments.ts"
@@ -123,7 +123,7 @@ export function specOf(wanted: PodmanNetwork): NetworkSpec {
   const { name, subnets, internal, ipv6_enabled, labels, options } = wanted
   const range = subnets?.find(({ lease_range }) => lease_range)?.lease_range
   const given = (subnets ?? []).map(({ subnet, gateway }) => ({ subnet, ...(gateway ? { gateway } : {}) }))
-  if (ipv6_enabled && !given.some(({ subnet }) => familyOf(subnet) === 6))
+  if (ipv6_enabled && !hasFamily(given, 6))
     throw new OvlError("container_option_unsupported", `network ${name}: --ipv6 requires an IPv6 --subnet`, {
       hint: "name both subnets, such as --subnet 10.65.10.0/24 --subnet fd00:10::/64",
     })

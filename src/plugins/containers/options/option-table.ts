@@ -3,7 +3,8 @@
  * and docs/reference/container-options.md follow from it. An option is refused only if ignoring it would expose traffic
  * or give a wrong address or route, or if no release has accepted it.
  */
-import { canonicalIp, familyOf, parseIp, parseSubnet, subnetContains } from "../../../model/addresses/ip.ts"
+import { canonicalIp, parseIp, parseSubnet, subnetContains } from "../../../model/addresses/ip.ts"
+import { hasFamily } from "../../../model/addresses/network-subnets.ts"
 import { LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoints/endpoint.ts"
 import type { NetworkSpec } from "../../../model/networks/network.ts"
 import { SETTINGS } from "../../../model/networks/setting-table.ts"
@@ -49,15 +50,15 @@ const FALSE = is("false", /^(0|f|false)$/i)
 const EMPTY = is("empty", /^$/)
 const NAT = is("`nat`", /^(nat)?$/)
 const INTERNAL: Exception = { text: "the network is internal", applies: (_, { internal }) => internal === true }
-const hasFamily = ({ subnets }: NetworkSettings, family: 4 | 6) =>
-  subnets?.length ? subnets.some(({ subnet }) => familyOf(subnet) === family) : family === 4
+const usesFamily = ({ subnets }: NetworkSettings, family: 4 | 6) =>
+  subnets?.length ? hasFamily(subnets, family) : family === 4
 const lacks = (family: 4 | 6): Exception => ({
   text: `the network has no IPv${family}`,
-  applies: (_, network) => !hasFamily(network, family),
+  applies: (_, network) => !usesFamily(network, family),
 })
 const matchesSubnets = (family: 4 | 6): Exception => ({
   text: "it agrees with the subnets",
-  applies: (value, network) => TRUE.applies(value, network) === hasFamily(network, family),
+  applies: (value, network) => TRUE.applies(value, network) === usesFamily(network, family),
 })
 const MULTICAST: Exception = { text: "the network has `multicast`", applies: (_, each) => !!each.multicast }
 const ALLOWS_SPOOF: Exception = { text: "the network has `allow-spoof`", applies: (_, each) => !!each.allowSpoof }

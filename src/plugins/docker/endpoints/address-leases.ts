@@ -8,9 +8,9 @@
 import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.ts"
 import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { nullIfNotFound } from "../../../base/errors.ts"
-import { bareIp, canonicalIp } from "../../../model/addresses/ip.ts"
+import { canonicalIp } from "../../../model/addresses/ip.ts"
 import { macOfAddress } from "../../../model/addresses/mac.ts"
-import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { containerNameOf } from "../../../model/endpoints/reservation.ts"
 import { memberNodes } from "../../../model/nodes/members.ts"
 import {
@@ -89,7 +89,7 @@ export class AddressLeases {
     const { Id: containerId, Name: name } = container
     this.#created.delete(containerId)
     const { networkId } = endpoint
-    const addresses = addressesOf(endpoint).map(bareIp)
+    const addresses = bareAddressesOf(endpoint)
     const before = this.#entryOf(containerId, networkId)
     this.#c.former.remember({
       networkId,
@@ -199,7 +199,7 @@ export class AddressLeases {
   async ended(endpoint: EndpointRecord): Promise<void> {
     const { api, state, former } = this.#c
     const { networkId, owner } = endpoint
-    const stopped = former.stopped({ networkId, addresses: addressesOf(endpoint).map(bareIp) })
+    const stopped = former.stopped({ networkId, addresses: bareAddressesOf(endpoint) })
     // A container that fails at once ends before its endpoint has an owner.
     const id = owner?.id || (stopped?.service && stopped.containerId)
     const container = id ? await api.container(id).catch(() => null) : null

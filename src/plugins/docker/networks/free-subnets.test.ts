@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test"
 import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
 import { rangeOf } from "../../../model/addresses/address-ranges.ts"
+import { subnetTexts } from "../../../model/addresses/network-subnets.ts"
 import {
   chooseSubnet,
   rangesOfHost,
@@ -12,7 +13,7 @@ import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { NodeRecord } from "../../../model/nodes/node.ts"
 import { DockerApi } from "../docker-api.ts"
 import type { PluginHost } from "../host.ts"
-import { FreeSubnets, subnetsOf } from "./free-subnets.ts"
+import { FreeSubnets } from "./free-subnets.ts"
 
 const red = { name: "red", subnets: [{ subnet: "10.57.1.0/24", gateway: "10.57.1.1" }] } as NetworkRecord
 
@@ -38,7 +39,10 @@ function withNetworks(records: NetworkRecord[], lines: string[] = []): FreeSubne
 }
 
 function offer(subnets: FreeSubnets, pool = "", likely: NetworkRecord[] = []): Promise<string> {
-  return subnets.offer({ pool, family: pool.includes(":") ? 6 : 4, network: undefined }, likely.flatMap(subnetsOf))
+  return subnets.offer(
+    { pool, family: pool.includes(":") ? 6 : 4, network: undefined },
+    likely.flatMap((each) => subnetTexts(each.subnets)),
+  )
 }
 
 test.each([

@@ -6,6 +6,7 @@ import { randomHex } from "../../../base/random.ts"
 import { systemRandom } from "../../../linux/runtime/system-clock.ts"
 import { findOverlap, mergeRanges, rangeOf } from "../../../model/addresses/address-ranges.ts"
 import { type Family, familyOf, parseSubnet } from "../../../model/addresses/ip.ts"
+import { subnetTexts } from "../../../model/addresses/network-subnets.ts"
 import {
   chooseSubnet,
   DEFAULT_POOLS,
@@ -175,12 +176,8 @@ export class FreeSubnets {
   }
 }
 
-export function subnetsOf({ subnets }: NetworkRecord): string[] {
-  return subnets.map(({ subnet }) => subnet)
-}
-
 function subnetOf(network: NetworkRecord, family: Family): string {
-  const found = subnetsOf(network).find((subnet) => familyOf(subnet) === family)
+  const found = subnetTexts(network.subnets).find((subnet) => familyOf(subnet) === family)
   if (found) return found
   throw new OvlError("subnet_invalid", `network ${network.name}: has no IPv${family} subnet`, {
     hint: family === 6 ? "leave out --ipv6 or enable_ipv6" : "networks with IPv6 only need Docker 28",

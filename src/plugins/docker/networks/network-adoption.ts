@@ -27,7 +27,7 @@ import { checkSameSettings } from "./network-differences.ts"
 import { NETWORK_OPTION, requireGateway, specOf, withName } from "./network-spec.ts"
 import { ReservedSubnets } from "./reserved-subnets.ts"
 import { notFound } from "../../../model/lookup.ts"
-import { chooseGateway, validateSubnets } from "../../../model/addresses/network-subnets.ts"
+import { chooseGateway, subnetTexts, validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import { networkSettings } from "../../../model/networks/network-settings.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { splitNetworkName } from "../../containers/runtime-names.ts"
@@ -68,7 +68,7 @@ export class NetworkAdoption {
    */
   async check({ dockerId, options, internal, pools }: NewNetwork): Promise<void> {
     const { node, state } = this.#c
-    const given = pools.map(({ subnet }) => subnet)
+    const given = subnetTexts(pools)
     const offered = this.freeSubnets.take(given)
     if (pools.some(({ gateway }) => gateway === "")) throw ipamRefused()
     const subnets = pools.map(({ subnet, gateway }) => ({ subnet, gateway: bareIp(gateway) }))

@@ -1,7 +1,7 @@
 /** Compares a network that a user created in Docker with the cluster's network of that name. Pure. */
 import { OvlError } from "../../../base/errors.ts"
-import { type Family, familyOf } from "../../../model/addresses/ip.ts"
-import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
+import { familyOf } from "../../../model/addresses/ip.ts"
+import { hasFamily, validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
 import { commandIn } from "../../../model/tenants/tenant.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
@@ -50,8 +50,7 @@ export function checkSameSettings(network: DockerNetwork, chosen: readonly strin
 function wantedSettings(network: DockerNetwork, chosen: readonly string[], record: NetworkRecord): Settings {
   const spec = specOf(network, chosen)
   const { subnets = [], ipRange = null } = validateSubnets(spec) ?? {}
-  const isTyped = (family: Family) => subnets.some(({ subnet }) => familyOf(subnet) === family)
-  const open = chosen.map(familyOf).filter((family) => !isTyped(family))
+  const open = chosen.map(familyOf).filter((family) => !hasFamily(subnets, family))
   const accepted = record.subnets.filter(({ subnet }) => open.includes(familyOf(subnet)))
   const options = network.Options ?? {}
   // The options allow rules from labels only on a network that they create.
@@ -91,10 +90,9 @@ function addressSettings(subnets: NetworkRecord["subnets"], ipRange: string | nu
       .map((each) => each[field])
       .sort()
       .join(" and ") || undefined
-  const has = (family: Family) => subnets.some(({ subnet }) => familyOf(subnet) === family)
   return {
-    enable_ipv4: has(4),
-    enable_ipv6: has(6),
+    enable_ipv4: hasFamily(subnets, 4),
+    enable_ipv6: hasFamily(subnets, 6),
     subnet: list("subnet"),
     gateway: list("gateway"),
     ip_range: ipRange,

@@ -1,5 +1,6 @@
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { systemClock } from "../../../linux/runtime/system-clock.ts"
+import { subnetTexts } from "../../../model/addresses/network-subnets.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord } from "../../../model/networks/network.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
@@ -12,7 +13,7 @@ import {
   NAME_HOLDER_LABEL,
 } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
-import { type PoolRequest, subnetsOf } from "./free-subnets.ts"
+import type { PoolRequest } from "./free-subnets.ts"
 import { explainOutage, NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
 import {
   creationOf,
@@ -129,12 +130,14 @@ export class NetworkMirror {
     // The request has no name, so one network of a project may have been given another's subnet, and has left its own.
     const swapped = deferred.networks.length > 0 ? [...state.pools.values()].map((id) => state.networks.get(id)) : []
     const removedHere = [...this.#recent.names.flatMap(find), ...deferred.networks]
-    const likely = [...removedHere, ...swapped.flatMap((id) => (id ? find(id) : []))].flatMap(subnetsOf)
+    const likely = [...removedHere, ...swapped.flatMap((id) => (id ? find(id) : []))].flatMap(({ subnets }) =>
+      subnetTexts(subnets),
+    )
     const unused = likely.filter((subnet) => !state.pools.has(subnet))
     // A network that waits for a server may have taken the subnet of one that is still in the cluster.
     const choosesHere = contact.isLost && deferred.networks.length > 0
     // In place of a reserved subnet, Docker gets another one until its network is replaced.
-    const isReserved = request.family === 4 && request.network && reserved.hasAny(subnetsOf(request.network))
+    const isReserved = request.family === 4 && request.network && reserved.hasAny(subnetTexts(request.network.subnets))
     const asked = isReserved ? { ...request, network: undefined } : request
     return freeSubnets.offer(asked, unused, choosesHere ? [...state.pools.keys()] : undefined).catch(explainOutage)
   }
@@ -470,7 +473,7 @@ function keptForClosed(network: string, containers: readonly string[]): OvlError
 }
 
 function otherSubnets({ subnets }: NetworkRecord): OvlError {
-  const real = subnets.map(({ subnet }) => subnet).join(" and ")
+  const real = subnetTexts(subnets).join(" and ")
   return new OvlError("docker_network_conflict", `Docker shows another subnet than its containers have (${real})`, {
     hint: "traffic is not affected; ovl corrects it when this host has no container on the network",
   })

@@ -1,5 +1,6 @@
 /** Translates between a network of the cluster and a network of Docker. Pure. */
-import { bareIp, familyOf, parseSubnet, subnetContainsSubnet } from "../../../model/addresses/ip.ts"
+import { bareIp, parseSubnet, subnetContainsSubnet } from "../../../model/addresses/ip.ts"
+import { hasFamily } from "../../../model/addresses/network-subnets.ts"
 import { CREATED_BY_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord, type NetworkSpec } from "../../../model/networks/network.ts"
 import { optionsOfNetwork, specOfOptions } from "../../containers/network-options.ts"
@@ -40,8 +41,8 @@ export function creationOf(network: NetworkRecord): NetworkCreation {
   return {
     Name: nameInDocker(network),
     Internal: network.internal,
-    EnableIPv4: subnets.some(({ subnet }) => familyOf(subnet) === 4),
-    EnableIPv6: subnets.some(({ subnet }) => familyOf(subnet) === 6),
+    EnableIPv4: hasFamily(subnets, 4),
+    EnableIPv6: hasFamily(subnets, 6),
     IPAM: {
       Driver: DRIVER,
       Options: { [NETWORK_OPTION]: network.id },

@@ -5,10 +5,10 @@
 import { messageOf } from "../../../base/errors.ts"
 import { findOverlap, mergeRanges, rangeOf } from "../../../model/addresses/address-ranges.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
+import { subnetTexts } from "../../../model/addresses/network-subnets.ts"
 import { DOCKER_POOLS } from "../../../model/addresses/subnet-choice.ts"
 import { DEFAULT_TENANT, tenantOf } from "../../../model/name-rule.ts"
 import type { PluginContext } from "../host.ts"
-import { subnetsOf } from "./free-subnets.ts"
 
 export class ReservedSubnets {
   readonly #c: Pick<PluginContext, "node" | "kernel" | "state" | "log">
@@ -42,7 +42,9 @@ export class ReservedSubnets {
     for (const id of this.#new.keys()) if (state.networks.has(id)) this.#new.delete(id)
     const pools = mergeRanges((state.addressPools?.length ? state.addressPools : DOCKER_POOLS).map(rangeOf))
     const networks = [...state.networks.values()].flatMap((id) => node.clusterState.networks.get(id) ?? [])
-    const own = networks.filter((network) => tenantOf(network) === DEFAULT_TENANT).map(subnetsOf)
+    const own = networks
+      .filter((network) => tenantOf(network) === DEFAULT_TENANT)
+      .map(({ subnets }) => subnetTexts(subnets))
     const subnets = [...own, ...this.#new.values()].flat()
     const wanted = subnets.filter((subnet) => familyOf(subnet) === 4 && findOverlap(pools, rangeOf(subnet)))
     if (wanted.length === 0 && this.#reserved?.length === 0) return
