@@ -1,5 +1,6 @@
 /** The calls that admit, change and remove nodes: rows of `METHODS`. */
 import * as z from "zod"
+import { portSchema } from "../../model/field-schemas.ts"
 import { CLIENT_PROBE_MS, MEMBER_CHANGE_WAIT_MS } from "../limits.ts"
 import { HOST_RANGES_PER_FAMILY_MAX } from "../../model/addresses/subnet-choice.ts"
 import { NODE_TENANTS_MAX } from "../../model/nodes/node.ts"
@@ -66,7 +67,7 @@ export const NODE_METHODS = {
     params: z.strictObject({
       id,
       csrPem: joinRequestSchema.shape.csrPem,
-      peerPort: z.int().min(1).max(65_535),
+      peerPort: portSchema,
       addresses: z.array(text.refine(isHostPort)).min(1).max(PROBED_ADDRESSES_MAX),
       etcd: joinRequestSchema.shape.etcd,
       allowUnreachable: z.boolean().optional(),

@@ -2,9 +2,8 @@
 import * as z from "zod"
 import { entriesChangeSchema } from "./entries.ts"
 import { checkSpecSchema, externalRecordSchema, instanceRecordSchema } from "../../model/registry/records.ts"
-import { idSchema, method, revisionSchema, textSchema } from "../rpc/schemas.ts"
+import { idSchema, method, revisionAnswer, textSchema } from "../rpc/schemas.ts"
 
-const revisionAnswer = z.object({ revision: revisionSchema })
 /** Identifies the state of a node's registry entries. It is empty before the node's first change. */
 const version = z.string().max(64)
 

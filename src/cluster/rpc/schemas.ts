@@ -3,6 +3,7 @@
  * here for shape only. FRAME_MAX_BYTES bounds the length of lists that have no limit here.
  */
 import * as z from "zod"
+import { idSchema, ipSchema, portSchema } from "../../model/field-schemas.ts"
 import { NAMESAKES_MAX } from "../../model/networks/docker-namesakes.ts"
 import { INTEREST_MAX_NETWORKS, UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
 import {
@@ -74,7 +75,7 @@ export function method<P extends z.ZodType, A extends z.ZodType>(entry: Method<P
   return entry
 }
 
-export const idSchema = z.string().min(1).max(64)
+export { idSchema }
 export const revisionSchema = z.int().min(0)
 export const textSchema = z.string().max(4096)
 /** The field that names the author of one of the `RECORDED_CALLS`. */
@@ -86,8 +87,6 @@ export const revisionAnswer = z.object({ revision: revisionSchema })
  * registrations of a node, takes about a hundred commits.
  */
 export const REMOVAL_MAX_MS = 60_000
-
-const ipSchema = z.union([z.ipv4(), z.ipv6()])
 
 export const networkRequestSchema = networkSpecSchema.extend({
   name: textSchema,
@@ -170,10 +169,7 @@ export const endpointUpdateSchema = z.strictObject({
   ifname: textSchema.optional(),
   netns: textSchema.nullable().optional(),
   netnsId: textSchema.nullable().optional(),
-  linkLocal: z
-    .array(z.union([z.ipv4(), z.ipv6()]))
-    .max(LINK_LOCAL_ADDRESSES_MAX)
-    .optional(),
+  linkLocal: z.array(ipSchema).max(LINK_LOCAL_ADDRESSES_MAX).optional(),
   /** The endpoint's own routes. */
   routes: routesSchema.optional(),
   /** Whether the endpoint's node has found it unsafe as the router of a route. */
@@ -193,32 +189,34 @@ export type EndpointUpdate = z.infer<typeof endpointUpdateSchema>
 export const USED_VNIS_MAX = 1_024
 
 /** What a node reports about itself. */
-export const nodeFactsSchema = z.strictObject({
-  address: textSchema.optional(),
-  peerAddress: textSchema.nullable().optional(),
-  version: textSchema.optional(),
-  underlayMtu: z.int().positive().optional(),
-  egressSubnet: textSchema.nullish(),
-  bootId: textSchema.optional(),
-  usedVnis: z.array(z.int()).max(USED_VNIS_MAX).optional(),
-  dockerNamesakes: z.array(idSchema).max(NAMESAKES_MAX).optional(),
-  nat: z.boolean().optional(),
-  preferTunnel: z.boolean().nullish(),
-  publicAddress: ipSchema.nullish(),
-  publicName: z.hostname().nullish(),
-  publicPort: z.int().min(1).max(65_535).optional(),
-  addresses: z.array(ipSchema).max(ADDRESSES_MAX).optional(),
-  observed: z.array(ipSchema).max(OBSERVED_MAX).optional(),
-  /**
-   * A displaced node sends `false` to ask for its address back. The field is ignored while another node holds the
-   * address.
-   */
-  displaced: z.literal(false).optional(),
-  paths: z
-    .record(idSchema, pathFaultSchema)
-    .refine((paths) => Object.keys(paths).length <= LISTED_PATHS_MAX)
-    .nullish(),
-})
+export const nodeFactsSchema = z
+  .strictObject({
+    address: textSchema,
+    peerAddress: textSchema.nullable(),
+    version: textSchema,
+    underlayMtu: z.int().positive(),
+    egressSubnet: textSchema.nullable(),
+    bootId: textSchema,
+    usedVnis: z.array(z.int()).max(USED_VNIS_MAX),
+    dockerNamesakes: z.array(idSchema).max(NAMESAKES_MAX),
+    nat: z.boolean(),
+    preferTunnel: z.boolean().nullable(),
+    publicAddress: ipSchema.nullable(),
+    publicName: z.hostname().nullable(),
+    publicPort: portSchema,
+    addresses: z.array(ipSchema).max(ADDRESSES_MAX),
+    observed: z.array(ipSchema).max(OBSERVED_MAX),
+    /**
+     * A displaced node sends `false` to ask for its address back. The field is ignored while another node holds the
+     * address.
+     */
+    displaced: z.literal(false),
+    paths: z
+      .record(idSchema, pathFaultSchema)
+      .refine((paths) => Object.keys(paths).length <= LISTED_PATHS_MAX)
+      .nullable(),
+  })
+  .partial()
 export type NodeFacts = z.infer<typeof nodeFactsSchema>
 
 /** What a joining host presents: a whole token, or the id of a preshared token with a proof. */
@@ -240,7 +238,7 @@ export const joinRequestSchema = z.object({
   underlayMtu: z.int().positive(),
   bootId: textSchema,
   /** The port at `address` on which the other nodes reach a joining server. A client omits it. */
-  peerPort: z.int().min(1).max(65_535).nullish(),
+  peerPort: portSchema.nullish(),
   /**
    * Whether the node is behind NAT. If the field is omitted, NAT is assumed when `source` is not in `localAddresses`.
    */

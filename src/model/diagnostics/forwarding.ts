@@ -1,7 +1,7 @@
 /** What a host's kernel records about forwarded connections and probes, and the request for probes of ports. */
 import * as z from "zod"
-import { PORT_MAX } from "../../base/limits.ts"
 import type { Family } from "../addresses/ip.ts"
+import { portSchema } from "../field-schemas.ts"
 import { EGRESS_BRIDGE_NAME } from "../kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../kernel/edge.ts"
 
@@ -52,8 +52,6 @@ export interface ForwardingRecord {
 
 /** The most packets that one request for probes of ports may ask for. */
 export const PORT_PROBES_MAX = 128
-
-const portSchema = z.int().min(1).max(PORT_MAX)
 
 export const portProbesSchema = z.object({
   /** The address to which the probes are sent. It must belong to the node that asks. */

@@ -14,6 +14,7 @@ import {
   PING_PAIR_INTERVAL_MAX_MS,
   PING_PAIRS_MAX,
 } from "../../base/limits.ts"
+import { idSchema } from "../field-schemas.ts"
 import { pathViewSchema } from "../nodes/node.ts"
 import { verdictSchema } from "../rules/verdict.ts"
 import { pingDurationMs } from "./ping-statistics.ts"
@@ -108,7 +109,7 @@ export const pingTaskSchema = z.strictObject({
    * that the requester can match results to pairs.
    */
   task: z.int().min(0).max(PING_PAIRS_MAX),
-  endpointId: z.string().min(1).max(64),
+  endpointId: idSchema,
   /** The destination address. */
   to: z.string().max(64),
   /** True sends on the endpoint's interface, regardless of the workload's routes. */

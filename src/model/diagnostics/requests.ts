@@ -1,5 +1,6 @@
 /** What one node can ask of another. A new request is a row of `REQUESTS` and a handler given to `NodeRequests`. */
 import * as z from "zod"
+import { idSchema } from "../field-schemas.ts"
 import { absenceSchema } from "./absence.ts"
 import { CAPTURES_MAX, PING_PAIRS_MAX, PING_REQUESTS_PER_NODE_MAX } from "../../base/limits.ts"
 import { eventSchema } from "../event.ts"
@@ -30,8 +31,6 @@ import { verdictSchema } from "../rules/verdict.ts"
 import { egressQuestionSchema, lookUpResultSchema, lookUpTaskSchema } from "./egress.ts"
 import { explainTaskSchema, explanationSchema } from "../dns/explanation.ts"
 import { connectionsAnswerSchema, connectionsRequestSchema } from "../flows/cuts.ts"
-
-const idSchema = z.string().min(1).max(64)
 
 /** The latest time that a `Date` holds. */
 const TIME_MAX_MS = 8.64e15

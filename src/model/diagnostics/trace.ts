@@ -1,5 +1,6 @@
 /** Traces: the request, the hops, and what the nodes on the way report. */
 import * as z from "zod"
+import { idSchema, portSchema } from "../field-schemas.ts"
 import { pathViewSchema } from "../nodes/node.ts"
 
 const protocolSchema = z.enum(["tcp", "udp"])
@@ -15,7 +16,7 @@ export const traceRequestSchema = z.strictObject({
    * The destination port. Without it, the trace sends an echo request or, to a service, uses the service's first TCP
    * port or else its first UDP port.
    */
-  port: z.int().min(1).max(65_535).optional(),
+  port: portSchema.optional(),
   /** The protocol of `port`. The default is TCP. */
   protocol: protocolSchema.optional(),
   /** Size of the large packet, IP header included; left out: the network's MTU. */
@@ -71,8 +72,6 @@ const placeSchema = z.enum(TRACE_PLACES)
 
 /** The most packet sizes that one trace tries. */
 export const TRACE_SIZES_MAX = 64
-const idSchema = z.string().min(1).max(64)
-const portSchema = z.int().min(1).max(65_535)
 /** The token that marks a trace's packets, and identifies the trace at its nodes. */
 export const traceTokenSchema = z.string().regex(/^[0-9a-f]{16}$/)
 

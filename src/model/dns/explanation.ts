@@ -1,14 +1,15 @@
 /** Where a name leads and why, as `ovl name resolve` shows it. */
 import * as z from "zod"
 import { DOMAIN_NAME_MAX_CHARS } from "../endpoints/endpoint.ts"
+import { idSchema } from "../field-schemas.ts"
 
 export const askedNameSchema = z.string().min(1).max(DOMAIN_NAME_MAX_CHARS)
 
 /** Asks a node what a name gives to one of its workloads, on all networks of that workload or on one. */
 export const explainTaskSchema = z.object({
-  endpointId: z.string().min(1).max(64),
+  endpointId: idSchema,
   name: askedNameSchema,
-  networkId: z.string().min(1).max(64).optional(),
+  networkId: idSchema.optional(),
 })
 export type ExplainTask = z.infer<typeof explainTaskSchema>
 

@@ -2,6 +2,7 @@
 import * as z from "zod"
 import { PORT_MAX } from "../../base/limits.ts"
 import { firstHostIp, formatIp, lastHostIp, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
+import { ipSchema } from "../field-schemas.ts"
 
 /** These addresses stand for the internet in route lookups and probes. No packet to them leaves the host. */
 export const PUBLIC_ADDRESSES = { 4: "128.0.0.1", 6: "2000::1" } as const
@@ -13,7 +14,7 @@ const SILENT_AFTER_MS = 5_000
 const SILENT_ADDRESSES_MIN = 3
 
 export const routeTargetSchema = z.object({
-  to: z.union([z.ipv4(), z.ipv6()]),
+  to: ipSchema,
   protocol: z.enum(["tcp", "udp"]),
   port: z.int().min(0).max(PORT_MAX),
 })

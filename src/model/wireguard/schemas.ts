@@ -1,15 +1,9 @@
 /** A WireGuard client: the request for one, what its endpoint stores, and the JSON of the API. */
 import * as z from "zod"
-import {
-  CLIENT_MTU_MIN_BYTES,
-  CLIENT_NAME_SERVERS_MAX,
-  MTU_MAX_BYTES,
-  PORT_MAX,
-  TTL_MAX_MS,
-} from "../../base/limits.ts"
+import { CLIENT_MTU_MIN_BYTES, CLIENT_NAME_SERVERS_MAX, MTU_MAX_BYTES, TTL_MAX_MS } from "../../base/limits.ts"
+import { ipSchema, portSchema } from "../field-schemas.ts"
 import { keySchema } from "../tunnel/schemas.ts"
 
-const portSchema = z.int().min(1).max(PORT_MAX)
 /**
  * An address or a DNS name. Its characters are restricted because it is written into the client's file, where a line
  * break would begin another setting.
@@ -19,11 +13,7 @@ const hostSchema = z.string().regex(/^[A-Za-z0-9.:-]{1,254}$/)
 /** The options of a client that its endpoint stores. */
 export const clientSettingsSchema = z.object({
   /** The addresses of `--dns`. */
-  nameServers: z
-    .array(z.union([z.ipv4(), z.ipv6()]))
-    .min(1)
-    .max(CLIENT_NAME_SERVERS_MAX)
-    .optional(),
+  nameServers: z.array(ipSchema).min(1).max(CLIENT_NAME_SERVERS_MAX).optional(),
   mtu: z.int().min(CLIENT_MTU_MIN_BYTES).max(MTU_MAX_BYTES).optional(),
   /** The end of the client's access, in RFC 3339. */
   expires: z.iso.datetime().optional(),

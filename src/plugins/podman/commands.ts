@@ -4,6 +4,7 @@ import { type ApiRoute, route } from "../../api/route.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { portSchema } from "../../model/field-schemas.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { PortMapping } from "../../model/ports/port-mapping.ts"
 import {
@@ -30,9 +31,9 @@ const containerSchema = z.object({
   port_mappings: z
     .array(
       z.object({
-        container_port: z.int().min(1).max(65_535),
+        container_port: portSchema,
         host_ip: z.string().nullish(),
-        host_port: z.int().min(1).max(65_535),
+        host_port: portSchema,
         protocol: z.string(),
         range: z.int().min(0).max(65_535).nullish(),
       }),
