@@ -4,7 +4,7 @@ import { messageOf, tryOr } from "../../base/errors.ts"
 import { BLOCK_TABLE } from "../../kernel/container-ports/gate.ts"
 import { OwnedTable } from "../../kernel/tables/owned-table.ts"
 import { resolverGuard } from "../containers/names/dns-tables.ts"
-import { DockerApi } from "./docker-api.ts"
+import { DockerApi, withEndpointId } from "./docker-api.ts"
 import { SavedState } from "./saved-state.ts"
 
 /**
@@ -19,9 +19,7 @@ export async function blockClosedContainers(stateFiles: StateFiles): Promise<str
   const outcomes = closed.map(([dockerEndpoint, { sandbox }]) => ({ dockerEndpoint, sandbox, text: block(sandbox!) }))
   const containers = socket === null ? [] : await new DockerApi(socket).containers().catch(() => [])
   const nameOf = (dockerEndpoint: string) =>
-    containers.find(({ NetworkSettings }) =>
-      Object.values(NetworkSettings.Networks).some(({ EndpointID }) => EndpointID === dockerEndpoint),
-    )?.Name
+    containers.find(({ NetworkSettings }) => withEndpointId(NetworkSettings.Networks, dockerEndpoint))?.Name
   const warnings = outcomes.map(
     ({ dockerEndpoint, sandbox, text }) =>
       `container ${nameOf(dockerEndpoint) ?? `in ${sandbox}`} runs on, and ${text}`,

@@ -15,7 +15,7 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { DockerContainer, DockerNetwork, ListedContainer } from "./docker-api.ts"
 import { hasLeftFirstNetwork } from "./first-networks.ts"
-import type { PluginContext } from "./host.ts"
+import { mirroredNetwork, type PluginContext } from "./host.ts"
 import { aliasesOn, type LocalContainers } from "./names/local-containers.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
 
@@ -78,14 +78,14 @@ export function lostAliases(
   networks: readonly DockerNetwork[],
   listed: readonly ListedContainer[],
 ): Problem[] {
-  const { node, state } = context
+  const { state } = context
   const createdAt = new Map(networks.map(({ Id, Created }) => [Id, Date.parse(Created ?? "")]))
   const ofProjects: Unnamed[] = []
   const nameless = new Map<string, Unnamed>()
   for (const [dockerEndpoint, { dockerNetwork }] of state.bindings) {
     const container = running.containerOf(dockerEndpoint)
     const found = container && serviceOf(context, container)
-    const network = node.clusterState.networks.get(state.networks.get(dockerNetwork) ?? "")
+    const network = mirroredNetwork(context, dockerNetwork)
     if (!container || !found || !network) continue
     const attachments = Object.entries(container.NetworkSettings.Networks)
     const [name, attachment] = attachments.find(([, { EndpointID }]) => EndpointID === dockerEndpoint)!

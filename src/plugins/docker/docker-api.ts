@@ -55,6 +55,14 @@ const dockerNetworkSchema = z.object({
 })
 export type DockerNetwork = z.infer<typeof dockerNetworkSchema>
 
+/** Finds the entry of an endpoint among a network's containers, or among a container's networks. */
+export function withEndpointId<T extends { EndpointID: string }>(
+  entries: Record<string, T> | null | undefined,
+  dockerEndpoint: string,
+): T | undefined {
+  return Object.values(entries ?? {}).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+}
+
 export function isOfOtherDriver({ Driver, Labels }: DockerNetwork): boolean {
   return Driver !== DRIVER && Labels?.[NAME_HOLDER_LABEL] === undefined
 }

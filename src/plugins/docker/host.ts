@@ -11,6 +11,8 @@ import type { MemberWithdrawals } from "../../agent/services/withdrawal.ts"
 import type { Events, LocalNode, NodeApi } from "../../agent/node-api.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { ContainerLabels } from "../containers/container-labels.ts"
 import type { ContainerAliases } from "../containers/names/container-aliases.ts"
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
@@ -93,3 +95,15 @@ export interface PluginContext extends PluginHost {
 export const PROGRAM = DOCKER_PROGRAM
 /** Docker's bridge for IPv4 egress and for ports published with `-p`. */
 export const GWBRIDGE = DOCKER_GATEWAY_BRIDGE
+
+type Lookup = Pick<PluginContext, "node" | "state">
+
+/** The endpoint that is bound to an endpoint of Docker. */
+export function boundEndpoint({ node, state }: Lookup, dockerEndpoint: string): EndpointRecord | undefined {
+  return node.clusterState.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
+}
+
+/** The cluster's network that a network of Docker mirrors. */
+export function mirroredNetwork({ node, state }: Lookup, dockerNetwork: string): NetworkRecord | undefined {
+  return node.clusterState.networks.get(state.networks.get(dockerNetwork) ?? "")
+}

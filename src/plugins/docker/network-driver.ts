@@ -13,7 +13,7 @@ import { OPTION_LABELS } from "../containers/options/option-checks.ts"
 import { INTERFACE_NAME_OPTION, INTERFACE_PREFIX_OPTION } from "../containers/options/option-table.ts"
 import { ADDRESS_SPACE, CAPABILITIES, type PluginCalls } from "./plugin-socket.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
-import type { PluginContext } from "./host.ts"
+import { mirroredNetwork, type PluginContext } from "./host.ts"
 import type { HostsFiles } from "./names/hosts-files.ts"
 import type { GatewayNetwork } from "./networks/gateway-network.ts"
 import type { NewNetwork } from "./networks/network-adoption.ts"
@@ -181,7 +181,7 @@ export function endpointCalls(
     "NetworkDriver.ProgramExternalConnectivity": async (params) => {
       await usable
       const { NetworkID, EndpointID, Options } = connectivitySchema.parse(params)
-      const [router] = node.clusterState.networks.get(state.networks.get(NetworkID) ?? "")?.routers ?? []
+      const [router] = mirroredNetwork({ node, state }, NetworkID)?.routers ?? []
       if (router && Options?.[PORTS_OPTION]?.length) throw portsBehindRouter("the container", router)
       await gatewayPorts.set(EndpointID, Options?.[PORTS_OPTION] ?? [])
       return {}

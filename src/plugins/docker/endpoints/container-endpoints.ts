@@ -10,8 +10,8 @@ import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts
 import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
-import type { DockerContainer, DockerNetwork } from "../docker-api.ts"
-import { GWBRIDGE, type PluginContext, PROGRAM } from "../host.ts"
+import { type DockerContainer, type DockerNetwork, withEndpointId } from "../docker-api.ts"
+import { boundEndpoint, GWBRIDGE, mirroredNetwork, type PluginContext, PROGRAM } from "../host.ts"
 import { ContainerResolvers } from "../names/container-resolvers.ts"
 import { interrupted } from "../plugin-socket.ts"
 import { removeEndedLinks, SandboxPaths } from "../sandbox-paths.ts"
@@ -114,7 +114,7 @@ export class ContainerEndpoints {
    */
   async release(networkId: string, address: string): Promise<void> {
     for (const [dockerEndpoint, { sandbox }] of this.#c.state.bindings) {
-      const endpoint = sandbox === null ? this.#endpointOf(dockerEndpoint) : undefined
+      const endpoint = sandbox === null ? boundEndpoint(this.#c, dockerEndpoint) : undefined
       if (endpoint?.networkId === networkId && hasAddress(endpoint, address)) await this.remove(dockerEndpoint)
     }
     await this.#detach(this.#unbound(networkId, [address]).filter(({ netns }) => netns === HOST_NAMESPACE))
@@ -126,7 +126,7 @@ export class ContainerEndpoints {
    */
   async bind({ networkId, dockerNetwork, dockerEndpoint, addresses, mac }: EndpointRequest): Promise<EndpointRecord> {
     const { state } = this.#c
-    const known = this.#endpointOf(dockerEndpoint)
+    const known = boundEndpoint(this.#c, dockerEndpoint)
     if (known) return known
     const reserved = this.#unbound(networkId, addresses).filter(({ netns }) => netns === HOST_NAMESPACE)
     const requested = mac?.toLowerCase()
@@ -157,7 +157,7 @@ export class ContainerEndpoints {
     const { api, state } = this.#c
     if (state.bindings.has(dockerEndpoint) || !api.hasEventStream) return
     const network = await api.network(dockerNetwork).catch(() => null)
-    const shown = Object.values(network?.Containers ?? {}).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+    const shown = withEndpointId(network?.Containers, dockerEndpoint)
     if (shown) this.#rebind(dockerNetwork, dockerEndpoint, shown.IPv4Address || shown.IPv6Address)
   }
 
@@ -166,7 +166,7 @@ export class ContainerEndpoints {
    * namespace. Errors: docker_call_interrupted, docker_netns_unreachable, tenant_differs, rules_refused.
    */
   join(dockerEndpoint: string, key: string): { endpoint: EndpointRecord; sandbox: string } {
-    const endpoint = this.#endpointOf(dockerEndpoint)
+    const endpoint = boundEndpoint(this.#c, dockerEndpoint)
     if (!endpoint) throw interrupted(`endpoint ${dockerEndpoint.slice(0, 12)} of Docker`)
     const network = this.#c.node.clusterState.networks.get(endpoint.networkId)
     const sandbox = this.sandboxes.joining(key, network?.closedEgress ?? false)
@@ -221,12 +221,12 @@ export class ContainerEndpoints {
   /** Returns the ids of Docker's endpoints that have joined a container which is not known to run yet. */
   joining(): string[] {
     const joined = [...this.#c.state.bindings].filter(([, { sandbox }]) => sandbox !== null)
-    return joined.flatMap(([id]) => (this.#endpointOf(id)?.netns === HOST_NAMESPACE ? id : []))
+    return joined.flatMap(([id]) => (boundEndpoint(this.#c, id)?.netns === HOST_NAMESPACE ? id : []))
   }
 
   inSandbox(sandbox: string): EndpointRecord[] {
     const bindings = [...this.#c.state.bindings].filter(([, each]) => each.sandbox === sandbox)
-    return bindings.flatMap(([dockerEndpoint]) => this.#endpointOf(dockerEndpoint) ?? [])
+    return bindings.flatMap(([dockerEndpoint]) => boundEndpoint(this.#c, dockerEndpoint) ?? [])
   }
 
   /** Handles Leave. Docker takes the interface out of the container next, so ovl must no longer repair it there. */
@@ -240,7 +240,7 @@ export class ContainerEndpoints {
 
   /** Removes the endpoint that belongs to Docker's endpoint. A repeated call does nothing. */
   async remove(dockerEndpoint: string): Promise<void> {
-    const endpoint = this.#endpointOf(dockerEndpoint)
+    const endpoint = boundEndpoint(this.#c, dockerEndpoint)
     this.#unbind(dockerEndpoint)
     if (!endpoint) return
     this.#announcements.removed(endpoint)
@@ -254,17 +254,17 @@ export class ContainerEndpoints {
    */
   unbindRemoved(isInDocker = (_dockerEndpoint: string) => true): void {
     for (const [dockerEndpoint, binding] of this.#c.state.bindings) {
-      if (this.#endpointOf(dockerEndpoint)) continue
+      if (boundEndpoint(this.#c, dockerEndpoint)) continue
       if (!isInDocker(dockerEndpoint) || !this.#staysClosed(binding)) this.#unbind(dockerEndpoint)
     }
   }
 
   /** Whether the container runs on after the loss of a network with closed egress, or on one without any endpoint. */
   #staysClosed({ id, dockerNetwork, sandbox }: Binding): boolean {
-    const { node, state, lostAttachments } = this.#c
+    const { lostAttachments } = this.#c
     if (sandbox === null || !isNamespace(sandbox)) return false
     if (lostAttachments.closedEndpoints().some((each) => each.id === id)) return true
-    const network = node.clusterState.networks.get(state.networks.get(dockerNetwork) ?? "")
+    const network = mirroredNetwork(this.#c, dockerNetwork)
     return network?.closedEgress === true && this.inSandbox(sandbox).length === 0
   }
 
@@ -292,7 +292,7 @@ export class ContainerEndpoints {
     const shown = new Set<string>()
     for (const { Id, Containers } of networks)
       for (const { Name, EndpointID, IPv4Address, IPv6Address } of Object.values(Containers ?? {})) {
-        const endpoint = this.#endpointOf(EndpointID) ?? this.#rebind(Id, EndpointID, IPv4Address || IPv6Address)
+        const endpoint = boundEndpoint(this.#c, EndpointID) ?? this.#rebind(Id, EndpointID, IPv4Address || IPv6Address)
         if (!endpoint) continue
         shown.add(endpoint.id)
         if (this.#isComplete(EndpointID, endpoint, Name)) continue
@@ -380,11 +380,6 @@ export class ContainerEndpoints {
     const isBound = (id: string) => this.#c.state.bindings.values().some((each) => each.id === id)
     const isMeant = (each: EndpointRecord) => addresses.some((address) => hasAddress(each, address))
     return this.#own().filter((each) => each.networkId === networkId && isMeant(each) && !isBound(each.id))
-  }
-
-  #endpointOf(dockerEndpoint: string): EndpointRecord | undefined {
-    const { node, state } = this.#c
-    return node.clusterState.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
   }
 
   /**

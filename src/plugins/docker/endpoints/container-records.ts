@@ -6,8 +6,8 @@ import type { EndpointOwner, LabelsAndHealth } from "../../../model/endpoints/en
 import { COMPOSE_HOOK_LABEL } from "../../../model/labels.ts"
 import { NAME_PATTERN } from "../../../model/name-rule.ts"
 import { serviceAlias } from "../compose-aliases.ts"
-import type { DockerContainer } from "../docker-api.ts"
-import { type PluginContext, PROGRAM } from "../host.ts"
+import { type DockerContainer, withEndpointId } from "../docker-api.ts"
+import { boundEndpoint, type PluginContext, PROGRAM } from "../host.ts"
 import { aliasesOn, type LocalContainers, linksToShare } from "../names/local-containers.ts"
 import type { DockerHolders } from "../names/docker-holders.ts"
 import type { SandboxPaths } from "../sandbox-paths.ts"
@@ -57,8 +57,7 @@ export class ContainerRecords {
 
   /** False if the container's aliases, labels or health are known to differ from its record. */
   isCurrent(dockerEndpoint: string): boolean {
-    const { node, state } = this.#c
-    const endpoint = node.clusterState.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
+    const endpoint = boundEndpoint(this.#c, dockerEndpoint)
     const container = this.#containers.containerOf(dockerEndpoint)
     const wanted = container && namesOf(container, dockerEndpoint)
     if (!endpoint || !wanted) return true
@@ -98,7 +97,7 @@ export class ContainerRecords {
    */
   async #recordName(dockerEndpoint: string, binding: Binding): Promise<string | null> {
     const { Containers } = await this.#c.api.network(binding.dockerNetwork)
-    const found = Object.values(Containers ?? {}).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+    const found = withEndpointId(Containers, dockerEndpoint)
     const networkId = this.#c.state.networks.get(binding.dockerNetwork) ?? ""
     if (found && !this.#c.nameHolders.isContested(found.Name, networkId))
       await this.#rename(binding, { name: found.Name, aliases: [] })
@@ -193,6 +192,6 @@ export class ContainerRecords {
  */
 function namesOf(container: DockerContainer, dockerEndpoint: string): ContainerNames | null {
   const { Name, NetworkSettings } = container
-  const attachment = Object.values(NetworkSettings.Networks).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+  const attachment = withEndpointId(NetworkSettings.Networks, dockerEndpoint)
   return attachment ? { name: Name, aliases: aliasesOn(attachment, container), container } : null
 }

@@ -20,7 +20,7 @@ import { isUnidentified } from "../../../model/endpoints/endpoint-kind.ts"
 import { type Asker, endpointsCalled, projectHasName } from "../../../model/endpoints/name-choice.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"
 import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../../containers/names/container-listeners.ts"
-import type { PluginContext } from "../host.ts"
+import { mirroredNetwork, type PluginContext } from "../host.ts"
 import { LocalContainers } from "./local-containers.ts"
 import { type Attachment, inLookupOrder, lookups } from "./lookup-order.ts"
 import { DockerHolders } from "./docker-holders.ts"
@@ -181,7 +181,7 @@ export class ContainerResolvers {
     if (endpoint && !isUnidentified(endpoint)) return endpoint
     const container = this.containers.inSandbox(netns)
     if (!container) return { nodeId: node.id, isUnknown: true }
-    return this.holders.askerOf(container, this.#recordOf(dockerNetworks[0] ?? ""))
+    return this.holders.askerOf(container, mirroredNetwork(this.#c, dockerNetworks[0] ?? ""))
   }
 
   /** Waits a limited time until the starting containers have their names. Resolves with false if none is starting. */
@@ -205,7 +205,7 @@ export class ContainerResolvers {
       if (other.project === project && other.identity?.service === identity?.service)
         for (const [alias, name] of other.identity?.links ?? []) replicaLinks.set(alias, name)
     return attachments.map((each) =>
-      replicaLinks.size > 0 && this.#recordOf(each.dockerNetwork)
+      replicaLinks.size > 0 && mirroredNetwork(this.#c, each.dockerNetwork)
         ? { ...each, links: new Map([...replicaLinks, ...each.links]) }
         : each,
     )
@@ -248,7 +248,7 @@ export class ContainerResolvers {
     const isOvl = (id: string) => this.#c.state.networks.has(id)
     const current = described.filter(({ dockerNetwork: id }) => !isOvl(id) || dockerNetworks.includes(id))
     const added = dockerNetworks.flatMap((dockerNetwork) => {
-      const record = this.#recordOf(dockerNetwork)
+      const record = mirroredNetwork(this.#c, dockerNetwork)
       if (!record || current.some((each) => each.dockerNetwork === dockerNetwork)) return []
       const { internal, subnets } = record
       // Docker moves the interface into a running container only after Join. Until then, a connection to an address of
@@ -282,7 +282,7 @@ export class ContainerResolvers {
     if (!found) return undefined
     const [netns, sandbox] = found
     const attachments = this.#attachmentsOf(netns, sandbox).filter(
-      ({ dockerNetwork }) => networkId === undefined || this.#recordOf(dockerNetwork)?.id === networkId,
+      ({ dockerNetwork }) => networkId === undefined || mirroredNetwork(this.#c, dockerNetwork)?.id === networkId,
     )
     const finding = this.#search<ContainerFinding>(name, this.#askerIn(netns, sandbox), attachments, {
       ask: (...question) => {
@@ -339,13 +339,13 @@ export class ContainerResolvers {
       return attachments
     const { clusterState } = this.#c.node
     const runsOn = ({ dockerNetwork }: Attachment) => {
-      const network = this.#recordOf(dockerNetwork)
+      const network = mirroredNetwork(this.#c, dockerNetwork)
       return network
         ? endpointsCalled(clusterState, name, [network]).some((each) => each.project === project)
         : this.containers.runsInProject(dockerNetwork, project, name)
     }
     const hasRunOn = ({ dockerNetwork }: Attachment) => {
-      const network = this.#recordOf(dockerNetwork)
+      const network = mirroredNetwork(this.#c, dockerNetwork)
       return network
         ? projectHasName(clusterState, name, [network], project) ||
             this.#c.names.projects.isLost(name, [network], asker)
@@ -353,7 +353,7 @@ export class ContainerResolvers {
     }
     const own = attachments.filter(attachments.some(runsOn) ? runsOn : hasRunOn)
     const isRival = (each: Attachment) => {
-      const network = !own.includes(each) && this.#recordOf(each.dockerNetwork)
+      const network = !own.includes(each) && mirroredNetwork(this.#c, each.dockerNetwork)
       if (!network) return !own.includes(each) && this.containers.has(each.dockerNetwork, name)
       const service = clusterState.serviceNamed(network.id, name)
       return service !== undefined || endpointsCalled(clusterState, name, [network]).length > 0
@@ -369,7 +369,7 @@ export class ContainerResolvers {
   async #answerOfOtherNetwork(asked: ContainerQuery, { dockerNetworks }: Sandbox): Promise<Uint8Array | null> {
     const answer = await asked.forward(DOCKER_RESOLVER, { timeoutMs: OWN_ANSWER_WITHIN_MS })
     const address = answer && lastAddress(answer)
-    const subnets = dockerNetworks.flatMap((id) => this.#recordOf(id)?.subnets ?? [])
+    const subnets = dockerNetworks.flatMap((id) => mirroredNetwork(this.#c, id)?.subnets ?? [])
     if (!address || subnetOfAddress(subnets, address)) return null
     // Accept only an on-link address: Docker forwards names that it does not know, and the host's resolver may answer
     // them.
@@ -383,7 +383,7 @@ export class ContainerResolvers {
 
   #clientIn(netns: string): Client {
     const { endpointIds = [], dockerNetworks = [] } = this.#sandboxes.get(netns) ?? {}
-    return { endpointIds, networks: dockerNetworks.flatMap((id) => this.#recordOf(id) ?? []) }
+    return { endpointIds, networks: dockerNetworks.flatMap((id) => mirroredNetwork(this.#c, id) ?? []) }
   }
 
   #isClosed(netns: string): boolean {
@@ -399,10 +399,6 @@ export class ContainerResolvers {
     if (networks.some(({ closedEgress }) => closedEgress)) return false
     const remaining = endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
     return lost.some(({ id }) => endpointIds.includes(id)) || remaining.some(dataplane.edge.hasLostClosure)
-  }
-
-  #recordOf(dockerNetwork: string) {
-    return this.#c.node.clusterState.networks.get(this.#c.state.networks.get(dockerNetwork) ?? "")
   }
 }
 

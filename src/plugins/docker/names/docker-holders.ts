@@ -9,8 +9,8 @@ import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/problem.ts"
 import { composeProjectOf } from "../../../model/proxy/entry.ts"
 import { type Subject, subjectOf } from "../../containers/names/name-holders.ts"
-import type { DockerContainer, ListedContainer } from "../docker-api.ts"
-import type { PluginContext } from "../host.ts"
+import { type DockerContainer, type ListedContainer, withEndpointId } from "../docker-api.ts"
+import { mirroredNetwork, type PluginContext } from "../host.ts"
 import type { LocalContainers } from "./local-containers.ts"
 
 /** The most stopped containers among which a starting one is sought, the newest first. */
@@ -32,14 +32,14 @@ export class DockerHolders {
   async admit(dockerEndpoint: string): Promise<void> {
     const { api, node, state, nameHolders } = this.#c
     const dockerNetwork = state.bindings.get(dockerEndpoint)?.dockerNetwork ?? ""
-    const network = node.clusterState.networks.get(state.networks.get(dockerNetwork) ?? "")
+    const network = mirroredNetwork(this.#c, dockerNetwork)
     if (!network || !api.hasEventStream || node.clusterState.nodes.size < 2) return
     const stopped = await api.stoppedContainers(LISTED_MAX).catch(() => [])
     const created = stopped.filter(({ State }) => State === "created")
     const refusals = new Map(created.map((each) => [each.Name, nameHolders.refusal(this.#subjectOf(each), network)]))
     if (!refusals.values().some(Boolean)) return
     const shown = await api.network(dockerNetwork).catch(() => null)
-    const joining = Object.values(shown?.Containers ?? {}).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+    const joining = withEndpointId(shown?.Containers, dockerEndpoint)
     const refusal = joining && refusals.get(joining.Name)
     if (refusal) throw refusal
   }

@@ -12,7 +12,7 @@ import { closeAfter } from "../../../linux/libc.ts"
 import { forEachInSlices } from "../../../linux/runtime/slices.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
 import { type EngineInfo, hasVersion } from "../docker-api.ts"
-import type { PluginContext } from "../host.ts"
+import { boundEndpoint, type PluginContext } from "../host.ts"
 
 const MAPPED_PREFIX = "::ffff:"
 const AFFECTED_VERSIONS = ">=28.0.0 <=29.0.4"
@@ -64,8 +64,8 @@ export class HostsFiles {
 
   /** Returns null if the endpoint needs no correction. */
   #lineOf(dockerEndpoint: string): Line | null {
-    const { node, state, engineProcess } = this.context
-    const endpoint = node.clusterState.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
+    const { state, engineProcess } = this.context
+    const endpoint = boundEndpoint(this.context, dockerEndpoint)
     const engine = this.engine()
     const isAffected = engine === null || hasVersion(engine, AFFECTED_VERSIONS)
     if (!isAffected || state.dataRoot === null || !endpoint?.ip) return null

@@ -12,7 +12,7 @@ import {
   type ListedContainer,
   NAME_HOLDER_LABEL,
 } from "../docker-api.ts"
-import type { PluginContext } from "../host.ts"
+import { mirroredNetwork, type PluginContext } from "../host.ts"
 import type { PoolRequest } from "./free-subnets.ts"
 import { explainOutage, NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
 import {
@@ -197,10 +197,10 @@ export class NetworkMirror {
    * creation with other settings fails. Without a leader, the removal from the cluster is deferred. Never throws.
    */
   async removed(dockerId: string): Promise<void> {
-    const { state, node, api } = this.#c
+    const { state, api } = this.#c
     // Wait for the adoption first, because a network can be removed before the answer to its creation has arrived.
     if (!this.#removing.has(dockerId) && !state.networks.has(dockerId)) await this.adoptionsDone()
-    const network = node.clusterState.networks.get(state.networks.get(dockerId) ?? "")
+    const network = mirroredNetwork(this.#c, dockerId)
     state.forgetNetwork(dockerId)
     this.adoption.reserved.removed(dockerId)
     this.#removing.get(dockerId)?.()

@@ -4,7 +4,7 @@ import { hasFamily } from "../../../model/addresses/network-subnets.ts"
 import { CREATED_BY_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord, type NetworkSpec } from "../../../model/networks/network.ts"
 import { optionsOfNetwork, specOfOptions } from "../../containers/network-options.ts"
-import { OPTION_LABELS } from "../../containers/options/option-checks.ts"
+import { labelsOfOptions, OPTION_LABELS, optionsInLabels } from "../../containers/options/option-checks.ts"
 import { DRIVER, type DockerNetwork, type NetworkCreation } from "../docker-api.ts"
 import { ignoredFlagLabels } from "../options/network-flags.ts"
 import { OvlError } from "../../../base/errors.ts"
@@ -13,11 +13,6 @@ import { foldName } from "../../../model/names.ts"
 
 /** The IPAM option by which a Docker network names its network of ovl. */
 export const NETWORK_OPTION = "ovl.network"
-/**
- * The prefix of the labels that keep a network's driver options. Compose refuses a network whose options differ from
- * its file.
- */
-const OPTION_LABEL_PREFIX = OPTION_LABELS.driver
 /** The first Docker version with IPv6-only networks. Older engines ignore `EnableIPv4`, and ask for an IPv4 subnet. */
 const FIRST_WITH_IPV6_ONLY = 28
 
@@ -50,17 +45,15 @@ export function creationOf(network: NetworkRecord): NetworkCreation {
         return { Subnet: subnet, Gateway: gateway, ...(hasRange(subnet) ? { IPRange: ipRange } : {}) }
       }),
     },
-    Options: Object.fromEntries(optionsOf(network)),
+    Options: optionsOf(network),
     Labels: Object.fromEntries(Object.entries(network.labels).filter(([label]) => !isOwn(label))),
   }
 }
 
-function optionsOf(network: NetworkRecord): [string, string][] {
-  if (isCreatedByDocker(network))
-    return Object.entries(network.labels)
-      .filter(([label]) => label.startsWith(OPTION_LABEL_PREFIX))
-      .map(([label, value]) => [label.slice(OPTION_LABEL_PREFIX.length), value])
-  return optionsOfNetwork(network)
+function optionsOf(network: NetworkRecord): Record<string, string> {
+  return isCreatedByDocker(network)
+    ? optionsInLabels(OPTION_LABELS.driver, network.labels)
+    : Object.fromEntries(optionsOfNetwork(network))
 }
 
 /**
@@ -74,7 +67,6 @@ export function specOf(network: DockerNetwork, chosen: readonly string[]): Netwo
     ...(Gateway ? { gateway: bareIp(Gateway) } : {}),
   }))
   const ipRange = typed.find(({ IPRange }) => IPRange)?.IPRange
-  const options = Object.entries(network.Options ?? {}).map(([name, value]) => [OPTION_LABEL_PREFIX + name, value])
   return {
     name: network.Name,
     ...(subnets.length > 0 ? { subnets } : {}),
@@ -83,7 +75,7 @@ export function specOf(network: DockerNetwork, chosen: readonly string[]): Netwo
     internal: network.Internal ?? false,
     labels: {
       ...network.Labels,
-      ...Object.fromEntries(options),
+      ...labelsOfOptions(OPTION_LABELS.driver, network.Options ?? {}),
       ...ignoredFlagLabels(network),
       [CREATED_BY_LABEL]: "docker",
     },

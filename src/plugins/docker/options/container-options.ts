@@ -13,7 +13,7 @@ import { type EndpointRecord, LINK_LOCAL_ADDRESSES_MAX } from "../../../model/en
 import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { type GivenOptions, ignoredOptions, optionProblem } from "../../containers/options/option-checks.ts"
 import { INTERFACE_NAME_OPTION } from "../../containers/options/option-table.ts"
-import type { PluginContext } from "../host.ts"
+import { boundEndpoint, type PluginContext } from "../host.ts"
 import { gatewaysOf } from "../../../model/networks/network.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import type { Problem } from "../../../model/problem.ts"
@@ -46,7 +46,7 @@ export class ContainerOptions {
   /** Waits for the container to start, then reads and applies its options. Call after Join. Never throws. */
   async joined(dockerEndpoint: string): Promise<void> {
     const end = performance.now() + JOINING_MAX_MS
-    const isWaiting = () => this.#endpointOf(dockerEndpoint)?.owner?.id === ""
+    const isWaiting = () => boundEndpoint(this.#c, dockerEndpoint)?.owner?.id === ""
     while (isWaiting() && !this.#isClosed && performance.now() < end) await Bun.sleep(JOINING_POLL_MS)
     await this.#update(dockerEndpoint)
   }
@@ -61,7 +61,7 @@ export class ContainerOptions {
   problems(): Problem[] {
     const { clusterState } = this.#c.node
     return [...this.#read].flatMap(([id, { own, all }]) => {
-      const endpoint = this.#endpointOf(id)
+      const endpoint = boundEndpoint(this.#c, id)
       if (!endpoint) return []
       const given = { ...givenOptions(own, all, endpoint), ...linkLocal(clusterState, endpoint, own).ignored }
       // Other hosts cannot resolve the link-local address that a sender derives from its MAC, so replies are lost.
@@ -81,7 +81,7 @@ export class ContainerOptions {
 
   async #update(dockerEndpoint: string): Promise<void> {
     const { api, node, log } = this.#c
-    const container = this.#endpointOf(dockerEndpoint)?.owner?.id
+    const container = boundEndpoint(this.#c, dockerEndpoint)?.owner?.id
     if (!container || this.#isClosed) return
     try {
       // Inspect the container again if it has a gateway priority, which depends on its other networks, and these may
@@ -92,7 +92,7 @@ export class ContainerOptions {
         const own = all.find(({ EndpointID }) => EndpointID === dockerEndpoint)
         if (own) this.#read.set(dockerEndpoint, { own, all })
       }
-      const endpoint = this.#endpointOf(dockerEndpoint)
+      const endpoint = boundEndpoint(this.#c, dockerEndpoint)
       const read = this.#read.get(dockerEndpoint)
       if (!endpoint || !read) return
       const { usable } = linkLocal(node.clusterState, endpoint, read.own)
@@ -101,11 +101,6 @@ export class ContainerOptions {
     } catch (error) {
       log.debug("container's options not applied yet, will retry", { why: messageOf(error) })
     }
-  }
-
-  #endpointOf(dockerEndpoint: string): EndpointRecord | undefined {
-    const { node, state } = this.#c
-    return node.clusterState.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
   }
 }
 
