@@ -29,7 +29,7 @@ export const flagSchema = z
  * cluster state in `node` holds only what belongs to `tenant`. The other parts of `NodeApi` hold the data of all
  * tenants, and must be given the tenant.
  */
-export interface RouteCall<Body, Query> extends NodeApi {
+export interface RouteCall<Body = unknown, Query = unknown> extends NodeApi {
   log: Log
   caller: Caller
   /**

@@ -16,7 +16,7 @@ import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import type { RouteCall } from "./route.ts"
 import type { Problem } from "../model/problem.ts"
 
-export type Viewer = Pick<RouteCall<unknown, unknown>, "node" | "caller" | "tenant">
+export type Viewer = Pick<RouteCall, "node" | "caller" | "tenant">
 
 function maySee({ caller, tenant }: Viewer, owner: string | undefined): boolean {
   return owner === undefined ? caller.tenants === null : tenant === ALL_TENANTS || tenant === owner

@@ -7,7 +7,7 @@ import { authorityWasKnown, checkDemotion, demotionUnfinished } from "../../mode
 import { type Problem, problemFromError } from "../../model/problem.ts"
 import type { RouteCall } from "../route.ts"
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "requests">
+type Call = Pick<RouteCall, "node" | "requests">
 
 /** At most this many nodes try the remaining servers, which accept only a few handshakes at a time. */
 const DIALLING_NODES_MAX = 32

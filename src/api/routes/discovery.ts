@@ -6,6 +6,7 @@ import { scrapeTargets, targetGroupSchema } from "../../model/endpoints/scrape-t
 import { DISCOVERY_PATH } from "../access.ts"
 import { route } from "../route.ts"
 import { monitoredNetworks } from "../visibility.ts"
+import { networkQuery } from "./resource.ts"
 
 export const discoveryRoute = route({
   method: "GET",
@@ -15,7 +16,7 @@ export const discoveryRoute = route({
   requirement: "read",
   spansTenants: true,
   isCostly: true,
-  query: z.strictObject({ network: z.string().optional() }),
+  query: networkQuery,
   answer: { status: 200, schema: z.array(targetGroupSchema) },
   async handle(call) {
     const { node, query } = call

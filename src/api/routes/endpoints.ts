@@ -2,7 +2,6 @@
  * `/api/v1/endpoints`: lists the endpoints of all nodes, creates and removes this node's endpoints, and frees the
  * endpoints of failed nodes.
  */
-import * as z from "zod"
 import { attachedViewSchema, attachSpecSchema, type EndpointView } from "../../model/endpoints/endpoint.ts"
 import { notFound } from "../../model/lookup.ts"
 import { takeoverViewSchema } from "../../model/endpoints/takeover.ts"
@@ -12,7 +11,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { isSilent, NO_FINDINGS } from "../../model/services/findings.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { dockerNotUpdated } from "./docker-warnings.ts"
-import { standardRoutes } from "./resource.ts"
+import { namedNetwork, networkQuery, standardRoutes } from "./resource.ts"
 import { withProblems } from "./settle.ts"
 import { detachRemoteClient, endedDuringAttach, withClients } from "./wireguard-clients.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -28,10 +27,10 @@ export const endpointRoutes: ApiRoute[] = [
   route({
     ...list,
     summary: "List the endpoints of all nodes, or of one network",
-    query: z.strictObject({ network: z.string().optional() }),
+    query: networkQuery,
     async handle({ node, query, requests, share }) {
-      const network = query.network === undefined ? null : node.clusterState.get("networks", query.network)
-      const clusterState = await node.completeClusterState(network && [network.id])
+      const network = namedNetwork(node.clusterState, query.network)
+      const clusterState = await node.completeClusterState(network ? [network.id] : null)
       const views = endpointViews(
         clusterState,
         network ? clusterState.endpointsOf(network.id) : clusterState.endpoints.values(),
@@ -121,11 +120,11 @@ export const endpointRoutes: ApiRoute[] = [
     operationId: "freeEndpoint",
     summary: "Take an endpoint from a failed node; a workload's name stands for all its endpoints",
     requirement: "write",
-    query: z.strictObject({ network: z.string().optional() }),
+    query: networkQuery,
     answer: { status: 204 },
     change: "endpoint rm",
     async handle({ node, endpoints, params, query, waitFor }) {
-      const network = query.network === undefined ? null : node.clusterState.get("networks", query.network)
+      const network = namedNetwork(node.clusterState, query.network)
       const clusterState = await node.completeClusterState(null)
       const named = clusterState
         .endpointsNamed(exactReference(clusterState, params.ref!))

@@ -16,6 +16,7 @@ import { notFound } from "../../model/lookup.ts"
 import { hasGateway, type NetworkRecord } from "../../model/networks/network.ts"
 import { requireUpgraded } from "../../model/versions.ts"
 import { type ApiRoute, route } from "../route.ts"
+import { namedNetwork } from "./resource.ts"
 
 export const nameResolutionRoute: ApiRoute = route({
   method: "GET",
@@ -32,7 +33,7 @@ export const nameResolutionRoute: ApiRoute = route({
       throw new OvlError("name_invalid", `name ${JSON.stringify(query.name)}: DNS cannot ask for it`, {
         hint: "a label between two dots has 1 to 63 characters",
       })
-    const network = query.network === undefined ? undefined : node.clusterState.get("networks", query.network)
+    const network = namedNetwork(node.clusterState, query.network)
     const clusterState = await node.completeClusterState(null)
     if (query.from === undefined) return onEachNetwork(clusterState, node.id, name, network)
     const endpoints = clusterState.endpointsNamed(oneReplica(clusterState, query.from, network?.id))

@@ -1,5 +1,4 @@
 /** `/api/v1/names`: lists, adds, shows and removes the DNS records and forwarded zones of networks. */
-import * as z from "zod"
 import { sortedBy } from "../../base/sort.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { NameRecord } from "../../model/dns/name.ts"
@@ -7,7 +6,7 @@ import { describeName, nameSettings } from "../../model/dns/settings.ts"
 import { nameView, nameWarnings } from "../../model/dns/view.ts"
 import { notFound } from "../../model/lookup.ts"
 import { type ApiRoute, route } from "../route.ts"
-import { standardRoutes } from "./resource.ts"
+import { listedParts, networkIdsOf, networkQuery, standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 import { nameResolutionRoute } from "./name-resolution.ts"
 
@@ -18,15 +17,11 @@ export const nameRoutes: ApiRoute[] = [
   route({
     ...list,
     summary: "List the records and zones of all networks, or of one, by network and name",
-    query: z.strictObject({ network: z.string().optional() }),
+    query: networkQuery,
     isCostly: true,
     async handle({ query: { network }, node }) {
-      const { clusterState } = node
-      const records =
-        network === undefined
-          ? [...clusterState.records("names").values()]
-          : [...clusterState.partsOf("names", clusterState.get("networks", network).id)]
-      const complete = await node.completeClusterState([...new Set(records.map(({ networkId }) => networkId))])
+      const records = listedParts(node.clusterState, "names", network)
+      const complete = await node.completeClusterState(networkIdsOf(records))
       const views = records.flatMap((each) => (complete.networks.has(each.networkId) ? nameView(complete, each) : []))
       return sortedBy(views, (view) => `${view.network} ${view.name}`)
     },

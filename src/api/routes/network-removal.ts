@@ -126,7 +126,7 @@ async function completeStateUnlessUsed(node: LocalNode, network: NetworkRecord, 
   return clusterState
 }
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "remoteWorkloads" | "disableIdleTimeout">
+type Call = Pick<RouteCall, "node" | "remoteWorkloads" | "disableIdleTimeout">
 
 /**
  * Lists what the removal of a network would remove. Fails as the removal would: network_not_found, node_limited,

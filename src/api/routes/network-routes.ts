@@ -1,5 +1,4 @@
 /** `/api/v1/routes`: lists, adds, shows and removes the routes of networks. */
-import * as z from "zod"
 import type { ForwardingFault } from "../../agent/dataplane/forwarding-faults.ts"
 import { askRouters } from "../../agent/reachability/workload-routes.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
@@ -10,7 +9,7 @@ import { describeRoute, routeSettings } from "../../model/routing/settings.ts"
 import { routeView, routeWarnings, sortedRoutes, unboundWarnings } from "../../model/routing/view.ts"
 import { admit } from "../access.ts"
 import { type ApiRoute, type RouteCall, route } from "../route.ts"
-import { standardRoutes } from "./resource.ts"
+import { listedParts, networkIdsOf, networkQuery, standardRoutes } from "./resource.ts"
 import { askRouterNodes, gatewayWarnings, routerNodeFault, settleRouterNodes, standbyWarnings } from "./router-nodes.ts"
 import { settle, withProblems } from "./settle.ts"
 import { crossingWarning } from "../../model/rules/egress-gaps.ts"
@@ -23,16 +22,11 @@ export const networkRouteRoutes: ApiRoute[] = [
   route({
     ...list,
     summary: "List the routes of all networks, or of one, oldest first",
-    query: z.strictObject({ network: z.string().optional() }),
+    query: networkQuery,
     isCostly: true,
     async handle({ query: { network }, ...call }) {
-      const { clusterState } = call.node
-      const routes = sortedRoutes(
-        network === undefined
-          ? clusterState.records("routes").values()
-          : clusterState.routesOf(clusterState.get("networks", network).id),
-      )
-      const complete = await call.node.completeClusterState([...new Set(routes.map(({ networkId }) => networkId))])
+      const routes = sortedRoutes(listedParts(call.node.clusterState, "routes", network))
+      const complete = await call.node.completeClusterState(networkIdsOf(routes))
       return viewsOf(call, complete, routes)
     },
   }),
@@ -92,7 +86,7 @@ export const networkRouteRoutes: ApiRoute[] = [
 ]
 
 async function viewsOf(
-  call: Pick<RouteCall<unknown, unknown>, "node" | "requests" | "share">,
+  call: Pick<RouteCall, "node" | "requests" | "share">,
   clusterState: ClusterState,
   routes: readonly RouteRecord[],
 ): Promise<RouteView[]> {

@@ -176,7 +176,7 @@ export const networkRoutes: ApiRoute[] = [
  * Allows only administrators to choose a VNI that another program uses on some node, because the filter for ovl's VNIs
  * would drop that program's frames. Errors: forbidden.
  */
-export function admitVni({ node, caller }: Pick<RouteCall<unknown, unknown>, "node" | "caller">, vni?: number): void {
+export function admitVni({ node, caller }: Pick<RouteCall, "node" | "caller">, vni?: number): void {
   if (vni !== undefined && node.clusterState.nodes.values().some(({ usedVnis }) => usedVnis?.includes(vni)))
     admit(caller, "full", `VNI ${vni}, which another program uses,`)
 }

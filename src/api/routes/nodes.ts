@@ -19,7 +19,7 @@ import { demote } from "./demotion.ts"
 import { checkPromotion, promote } from "./promotion.ts"
 import { nodeRemoval } from "./removal-lists.ts"
 import { removalSchema } from "../../model/removal.ts"
-import { standardRoutes } from "./resource.ts"
+import { networkIdsOf, standardRoutes } from "./resource.ts"
 import { lastMemberWarning } from "./services.ts"
 import { settle, settleRemoval, withProblems } from "./settle.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
@@ -109,7 +109,7 @@ const updateRoute: ApiRoute = route({
 
 /** Limits the node to these tenants, or makes it an administrator if `tenants` is null. */
 async function changeAccess(
-  call: Pick<RouteCall<unknown, unknown>, "node" | "requests" | "waitFor">,
+  call: Pick<RouteCall, "node" | "requests" | "waitFor">,
   { id, name, tenants: former }: NodeRecord,
   tenants: string[] | null,
 ) {
@@ -141,7 +141,7 @@ function administratorOfTenant(tenant: string): OvlError {
  * Errors: records_not_erased (unavailable).
  */
 async function awaitErasure(
-  { node, requests }: Pick<RouteCall<unknown, unknown>, "node" | "requests">,
+  { node, requests }: Pick<RouteCall, "node" | "requests">,
   id: string,
   name: string,
 ): Promise<Problem[]> {
@@ -187,7 +187,7 @@ const drainRoute: ApiRoute = route({
 
 async function emptiedServices(node: LocalNode, name: string): Promise<Problem[]> {
   const services = [...node.clusterState.records("services").values()]
-  const clusterState = await node.completeClusterState([...new Set(services.map(({ networkId }) => networkId))])
+  const clusterState = await node.completeClusterState(networkIdsOf(services))
   return services
     .map((service) => serviceView(clusterState, service, node.findings))
     .filter(({ members }) => members.some((member) => member.node === name))
@@ -196,7 +196,7 @@ async function emptiedServices(node: LocalNode, name: string): Promise<Problem[]
 
 /** Waits until all nodes have applied the removal of a node. Returns warnings that name the nodes that have not. */
 export function settleNodeRemoval(
-  call: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
+  call: Pick<RouteCall, "node" | "waitFor">,
   name: string,
   revision: number,
 ): Promise<Problem[]> {
@@ -263,7 +263,7 @@ export const nodeRoutes: ApiRoute[] = [
 
 /** Returns the API views of the nodes, each with the network path from this node to that node. */
 async function nodeViews(
-  { node, tunnel, paths, caller }: Pick<RouteCall<unknown, unknown>, "node" | "tunnel" | "paths" | "caller">,
+  { node, tunnel, paths, caller }: Pick<RouteCall, "node" | "tunnel" | "paths" | "caller">,
   records: Iterable<NodeRecord>,
 ): Promise<NodeView[]> {
   const leader = await knownLeader(node)

@@ -6,7 +6,7 @@ import { checkNotLimited, promotionUnfinished } from "../../model/nodes/promotio
 import type { RouteCall } from "../route.ts"
 import type { Problem } from "../../model/problem.ts"
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "requests">
+type Call = Pick<RouteCall, "node" | "requests">
 
 /** The time for the node's checks and the leader's commit, which may have to wait for an election. */
 const ANSWER_WAIT_MS = 15_000

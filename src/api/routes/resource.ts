@@ -1,6 +1,8 @@
 /** The routes that every resource has, derived from its row in the table of resources. */
 import * as z from "zod"
-import { type Plural, resourceOf, type SpecOf } from "../../model/resources.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
+import type { NetworkRecord } from "../../model/networks/network.ts"
+import { type PartPlural, type Plural, resourceOf, type SpecOf } from "../../model/resources.ts"
 
 export function capitalised(word: string): string {
   return `${word[0]!.toUpperCase()}${word.slice(1)}`
@@ -28,4 +30,26 @@ export function standardRoutes<P extends Plural>(plural: P) {
     create: { ...create, operationId: `create${Kind}`, body, answer: { status: 201, schema: view } },
     remove: { ...remove, operationId: `remove${Kind}`, answer: { status: 204 } },
   } as const
+}
+
+/** The query of a list that may be limited to one network. */
+export const networkQuery = z.strictObject({ network: z.string().optional() })
+
+/** The network that a query names, if it names one. Errors: network_not_found. */
+export function namedNetwork(clusterState: ClusterState, reference: string | undefined): NetworkRecord | undefined {
+  return reference === undefined ? undefined : clusterState.get("networks", reference)
+}
+
+/** The records of the network that a query names, or else of all networks. Errors: network_not_found. */
+export function listedParts<P extends PartPlural>(
+  clusterState: ClusterState,
+  plural: P,
+  reference: string | undefined,
+) {
+  const network = namedNetwork(clusterState, reference)
+  return [...(network ? clusterState.partsOf(plural, network.id) : clusterState.records(plural).values())]
+}
+
+export function networkIdsOf(records: readonly { networkId: string }[]): string[] {
+  return [...new Set(records.map(({ networkId }) => networkId))]
 }

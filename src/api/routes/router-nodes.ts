@@ -9,6 +9,7 @@ import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
 import { majorityProblem, obstacleProblem, routeProblem } from "../../model/routing/view.ts"
 import type { RouteCall } from "../route.ts"
+import { networkIdsOf } from "./resource.ts"
 import { settle } from "./settle.ts"
 import { defaultGatewayWarning } from "../../model/routing/reach-warnings.ts"
 import type { Problem } from "../../model/problem.ts"
@@ -19,7 +20,7 @@ import type { Problem } from "../../model/problem.ts"
  */
 const PLACE_WAIT_MS = 15_000
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor" | "requests" | "share">
+type Call = Pick<RouteCall, "node" | "waitFor" | "requests" | "share">
 
 interface NodeAnswers {
   obstacles: Obstacles
@@ -45,7 +46,7 @@ export async function askRouterNodes(
   let { revision } = clusterState
   // Each node gets a call of its own, because a limited node may be asked only about its own tenants.
   const calls = [...Map.groupBy(named, ({ nodeId }) => nodeId)].map(async ([nodeId, own]) => {
-    const params = { networkIds: [...new Set(own.map(({ networkId }) => networkId))], revision, places }
+    const params = { networkIds: networkIdsOf(own), revision, places }
     const options = { share, ...(places && { timeoutMs: PLACE_WAIT_MS }) }
     const result = (await requests.call([nodeId], "routeRelays", params, options)).get(nodeId)!
     if (!("answer" in result)) return
@@ -67,7 +68,7 @@ export async function settleRouterNodes(
 ): Promise<NodeAnswers & { problems: Problem[] }> {
   const byNodes = routes.filter(({ nodeIds }) => nodeIds)
   if (byNodes.length === 0) return { obstacles: new Map(), byGateway: new Map(), problems: [] }
-  const networkIds = [...new Set(byNodes.map(({ networkId }) => networkId))]
+  const networkIds = networkIdsOf(byNodes)
   // If a node cannot create the router namespace, the route's next node tries in the next iteration.
   for (let rounds = Math.max(...byNodes.map(({ nodeIds }) => nodeIds!.length)); ; rounds--) {
     const { revision, ...answers } = await askRouterNodes(call, byNodes, true)
@@ -88,7 +89,7 @@ export async function routerNodeWarnings(call: Call, earlier: ReadonlyMap<string
     [...all.values()].filter((each) => each.nodeIds && !Bun.deepEquals(each, others.get(each.id)))
   const changed = onlyIn(present, earlier)
   const { obstacles, byGateway, problems } = await settleRouterNodes(call, [...changed, ...onlyIn(earlier, present)])
-  const clusterState = await call.node.completeClusterState([...new Set(changed.map(({ networkId }) => networkId))])
+  const clusterState = await call.node.completeClusterState(networkIdsOf(changed))
   for (const route of changed) {
     const down = routerNodeFault(clusterState, route, obstacles)?.problem ?? routeProblem(clusterState, route)
     problems.push(...(down ? [down] : []), ...(await standbyWarnings(call, clusterState, route, obstacles)))

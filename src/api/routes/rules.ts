@@ -1,11 +1,10 @@
 /** `/api/v1/rules`: lists, adds, shows and removes the rules that allow traffic on closed networks. */
-import * as z from "zod"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { describeRule, ruleSettings } from "../../model/rules/settings.ts"
 import { ruleView, ruleWarnings } from "../../model/rules/view.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type ApiRoute, route } from "../route.ts"
-import { standardRoutes } from "./resource.ts"
+import { listedParts, networkQuery, standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
 
@@ -15,13 +14,10 @@ export const ruleRoutes: ApiRoute[] = [
   route({
     ...list,
     summary: "List the rules of all networks, or of one, oldest first",
-    query: z.strictObject({ network: z.string().optional() }),
+    query: networkQuery,
     isCostly: true,
     async handle({ node: { clusterState }, query: { network } }) {
-      const rules =
-        network === undefined
-          ? clusterState.records("rules").values()
-          : clusterState.rulesOf(clusterState.get("networks", network).id)
+      const rules = listedParts(clusterState, "rules", network)
       return longJsonResponse(sortedRules(rules).map((rule) => ruleView(clusterState, rule)))
     },
   }),

@@ -20,7 +20,7 @@ import type { Problem } from "../../model/problem.ts"
 const SESSIONS_WAIT_MS = 2 * NODE_LEASE_TTL_MS + 5_000
 const ROUND_PAUSE_MS = 200
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "requests">
+type Call = Pick<RouteCall, "node" | "requests">
 type Stage = RequestParams<"tryTunnel">["stage"]
 type Results = Map<string, RequestResult<"tryTunnel">>
 

@@ -15,7 +15,7 @@ const NAMED_MAX = 5
  * must have the endpoints of the service's network.
  */
 export async function connectionsOf(
-  { requests, share }: Pick<RouteCall<unknown, unknown>, "requests" | "share">,
+  { requests, share }: Pick<RouteCall, "requests" | "share">,
   clusterState: ClusterState,
   { id: serviceId, networkId, name }: ServiceRecord,
 ): Promise<{ counts: Map<string, number>; problems: Problem[] }> {

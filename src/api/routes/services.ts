@@ -28,7 +28,7 @@ import { memberSettings } from "../../model/services/stages.ts"
 import { admit } from "../access.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type ApiRoute, flagSchema, type RouteCall, route } from "../route.ts"
-import { standardRoutes } from "./resource.ts"
+import { namedNetwork, networkIdsOf, networkQuery, standardRoutes } from "./resource.ts"
 import { connectionsOf } from "./service-connections.ts"
 import { settle, withProblems } from "./settle.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
@@ -41,25 +41,20 @@ const SOURCES_UNCONFIRMED = "the list is stored, but those nodes may still admit
 const { list, create, get, remove } = standardRoutes("services")
 const change = { method: "POST", requirement: "write", answer: get.answer } as const
 
-type Call = Pick<
-  RouteCall<unknown, unknown>,
-  "node" | "caller" | "waitFor" | "publishedPorts" | "params" | "requests" | "share"
->
+type Call = Pick<RouteCall, "node" | "caller" | "waitFor" | "publishedPorts" | "params" | "requests" | "share">
 
 export const serviceRoutes: ApiRoute[] = [
   route({
     ...list,
     summary: "List the services of all networks, or of one, with their members",
-    query: z.strictObject({ network: z.string().optional() }),
+    query: networkQuery,
     isCostly: true,
     async handle({ node, query }) {
-      const only = query.network === undefined ? null : node.clusterState.get("networks", query.network).id
+      const only = namedNetwork(node.clusterState, query.network)?.id
       const servicesIn = (clusterState: ClusterState) => [
         ...(only ? clusterState.servicesOf(only) : clusterState.records("services").values()),
       ]
-      const clusterState = await node.completeClusterState([
-        ...new Set(servicesIn(node.clusterState).map((each) => each.networkId)),
-      ])
+      const clusterState = await node.completeClusterState(networkIdsOf(servicesIn(node.clusterState)))
       const views: ServiceView[] = []
       await forEachInSlices(servicesIn(clusterState), (each) =>
         views.push(
@@ -225,9 +220,7 @@ export async function lossWarnings(
   const routed = changed.filter(hasRouter)
   let clusterState: ClusterState
   try {
-    clusterState = await node.completeClusterState([
-      ...new Set([...services, ...routed].map(({ networkId }) => networkId)),
-    ])
+    clusterState = await node.completeClusterState(networkIdsOf([...services, ...routed]))
   } catch (error) {
     const message = `the change is stored, but it is unknown whether it cuts clients off: ${messageOf(error)}`
     return [newProblem("service_cut_off", { message, hint: "ovl service ls" })]

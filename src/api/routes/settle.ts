@@ -41,7 +41,7 @@ export interface StoredChange {
  * nodes_lagging (unavailable).
  */
 export async function settle(
-  { node, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
+  { node, waitFor }: Pick<RouteCall, "node" | "waitFor">,
   { what, revision, networkIds, tenant, nodeIds, serviceIds = [], ifUnconfirmed }: StoredChange,
 ): Promise<Problem[]> {
   await waitFor(revision)
@@ -71,7 +71,7 @@ export async function settle(
  * stored, and a repeated request would not find its object. `risk` describes the danger on a node that lacks the change.
  */
 export async function settleRemoval(
-  call: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
+  call: Pick<RouteCall, "node" | "waitFor">,
   { risk, ...change }: Pick<StoredChange, "what" | "revision" | "tenant" | "nodeIds"> & { risk: string },
 ): Promise<Problem[]> {
   const problems = await settle(call, { ...change, networkIds: null }).catch((error): Problem[] => {

@@ -112,7 +112,7 @@ export const tenantRoutes: ApiRoute[] = [
   }),
 ]
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "caller" | "tenant" | "requests">
+type Call = Pick<RouteCall, "node" | "caller" | "tenant" | "requests">
 type Tenant = Omit<TenantRecord, "created"> & Pick<TenantView, "created">
 
 /**

@@ -65,7 +65,7 @@ function specFor(tenant: string, isWholeCluster: boolean, body: TokenSpec): Toke
   return staysAsItIs ? body : { ...body, tenant }
 }
 
-async function tokensOf({ node, tenant, isWholeCluster }: RouteCall<unknown, unknown>): Promise<TokenView[]> {
+async function tokensOf({ node, tenant, isWholeCluster }: RouteCall): Promise<TokenView[]> {
   const tokens = await node.cluster.listTokens()
   if (isWholeCluster) return tokens
   return tokens.filter((token) => (token.tenants ?? [token.tenant]).every((each) => each === tenant))

@@ -55,7 +55,7 @@ export async function withClients(
  * after which the client stays detached in the cluster.
  */
 export async function detachRemoteClient(
-  { node, endpoints, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "endpoints" | "waitFor">,
+  { node, endpoints, waitFor }: Pick<RouteCall, "node" | "endpoints" | "waitFor">,
   client: EndpointRecord,
 ): Promise<void> {
   const { clusterState } = node

@@ -287,7 +287,7 @@ function identityOf({ caller: { grant }, user, query }: RouteCall<unknown, OnNod
  * known to have the workload.
  */
 async function withNodeHint<T>(
-  call: RouteCall<unknown, unknown>,
+  call: RouteCall,
   verb: WorkloadAction["verb"] | "exec",
   work: () => Promise<T>,
 ): Promise<T> {
@@ -314,7 +314,7 @@ async function withNodeHint<T>(
  * Finds the other nodes that have a workload of this name. An exited workload has no endpoint in the cluster state, so
  * the nodes themselves are asked if no endpoint is found. `engine` is set if the name is a container's.
  */
-async function otherNodesWith({ node, remoteWorkloads }: RouteCall<unknown, unknown>, name: string) {
+async function otherNodesWith({ node, remoteWorkloads }: RouteCall, name: string) {
   const clusterState = await node.completeClusterState(null).catch(() => node.clusterState)
   const [endpoint] = clusterState.endpointsOfWorkload(name)
   const owner = endpoint && clusterState.nodes.get(endpoint.nodeId)
