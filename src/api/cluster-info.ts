@@ -5,10 +5,11 @@ import type { ClusterInfo } from "../cluster/cluster.ts"
 
 /** Returns the cluster's leader and servers, or null when no server can be reached. */
 export async function reachableClusterInfo({ cluster }: Pick<LocalNode, "cluster">): Promise<ClusterInfo | null> {
-  try {
-    return await cluster.info()
-  } catch (error) {
-    if (error instanceof OvlError && error.kind === "unavailable") return null
-    throw error
-  }
+  return cluster.info().catch(nullIfUnavailable)
+}
+
+/** Turns the error of a cluster that cannot answer now into null, and rethrows all others. */
+export function nullIfUnavailable(error: unknown): null {
+  if (error instanceof OvlError && error.kind === "unavailable") return null
+  throw error
 }

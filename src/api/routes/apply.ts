@@ -33,6 +33,8 @@ const APPLY_BODY_MAX_BYTES = 4_194_304
 /** Records hold only a digest of a path, because every node has them. */
 const PATH_DIGEST_CHARS = 16
 
+type Call = Omit<RouteCall, "body">
+
 export const applyRoutes: ApiRoute[] = [
   route({
     method: "POST",
@@ -68,7 +70,7 @@ export const applyRoutes: ApiRoute[] = [
   }),
 ]
 
-async function apply(call: Omit<RouteCall, "body">, { path, force, ...body }: ApplyRequest & { undo?: UndoScope }) {
+async function apply(call: Call, { path, force, ...body }: ApplyRequest & { undo?: UndoScope }) {
   checkOwnHost(call, body)
   if (!body.undo && Object.values(body.networks ?? {}).some(({ subnet }) => !subnet?.length))
     await call.node.hostRanges.refresh({ tenant: call.node.clusterState.tenant, share: call.share })
@@ -117,7 +119,7 @@ async function apply(call: Omit<RouteCall, "body">, { path, force, ...body }: Ap
 
 /** Returns the networks that the file makes secure in place. Errors: those of a dry run. */
 async function networksToSecure(
-  { node, author }: Omit<RouteCall, "body">,
+  { node, author }: Call,
   request: ApplyRequest & { tenant: string },
 ): Promise<NetworkRecord[]> {
   const asked = Object.entries(request.networks ?? {}).flatMap(([name, { secure }]) => (secure ? name : []))
@@ -133,7 +135,7 @@ async function networksToSecure(
  * Makes the checks of this host that `network create` and `service create` make: WireGuard, VNIs and published ports.
  * Errors: wireguard_missing, port_taken, forbidden.
  */
-function checkOwnHost(call: Omit<RouteCall, "body">, file: ApplyRequest) {
+function checkOwnHost(call: Call, file: ApplyRequest) {
   const clusterState = call.node.clusterState.of(call.node.clusterState.tenant)
   const networks = Object.entries(file.networks ?? {})
   if (networks.some(([name, { secure }]) => secure && !clusterState.findNetwork(name)))
@@ -151,7 +153,7 @@ function checkOwnHost(call: Omit<RouteCall, "body">, file: ApplyRequest) {
 }
 
 /** Compares each service's sources with those of its stored version, and of the services whose ports it takes over. */
-function checkSourcesOfFile(call: Omit<RouteCall, "body">, file: ApplyRequest): void {
+function checkSourcesOfFile(call: Call, file: ApplyRequest): void {
   const clusterState = call.node.clusterState.of(call.node.clusterState.tenant)
   const ownerOfPort = new Map<string, ServiceRecord>()
   for (const service of clusterState.publishedServices.values())

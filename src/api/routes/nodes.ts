@@ -209,16 +209,16 @@ export const nodeRoutes: ApiRoute[] = [
   route({
     ...list,
     summary: "List all nodes by name",
-    async handle({ node, tunnel, paths, caller }) {
-      const views = await nodeViews({ node, tunnel, paths, caller }, node.clusterState.nodes.values())
+    async handle(call) {
+      const views = await nodeViews(call, call.node.clusterState.nodes.values())
       return sortedBy(views, ({ name }) => name)
     },
   }),
   route({
     ...get,
     summary: "Show a node by id or name",
-    async handle({ node, tunnel, paths, caller, params }) {
-      return (await nodeViews({ node, tunnel, paths, caller }, [node.clusterState.get("nodes", params.ref!)]))[0]
+    async handle(call) {
+      return (await nodeViews(call, [call.node.clusterState.get("nodes", call.params.ref!)]))[0]
     },
   }),
   route({
@@ -266,7 +266,8 @@ async function nodeViews(
   { node, tunnel, paths, caller }: Pick<RouteCall, "node" | "tunnel" | "paths" | "caller">,
   records: Iterable<NodeRecord>,
 ): Promise<NodeView[]> {
-  const leader = await knownLeader(node)
+  // The nodes are listed even without a leader or a reachable server.
+  const leader = (await reachableClusterInfo(node))?.leader ?? null
   const peers = new Map(tunnel?.view()?.peers.map((peer) => [peer.node, peer]))
   const pairs = new Map(paths.views().map((path) => [path.node, path]))
   return [...records].map((record) => {
@@ -283,11 +284,4 @@ async function nodeViews(
       ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay, tls: peer.tls } }
       : view
   })
-}
-
-/**
- * Returns the leader's id. Returns null without a leader or a reachable server, so that the nodes can still be listed.
- */
-async function knownLeader(node: LocalNode): Promise<string | null> {
-  return (await reachableClusterInfo(node))?.leader ?? null
 }

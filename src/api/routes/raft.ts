@@ -8,6 +8,7 @@ import { recordedAddresses } from "../../agent/servers/server-directory.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/store/raft.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
+import { nullIfUnavailable } from "../cluster-info.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { settleNodeRemoval } from "./nodes.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -93,12 +94,8 @@ function withOtherAddresses({ clusterState }: LocalNode, view: RaftView): RaftVi
 }
 
 async function knownServers({ cluster, server }: LocalNode): Promise<RaftView> {
+  if (!server) return cluster.raft()
   // Without a known leader, a server answers from its own view, because a call to the leader would only time out.
-  if (server && server.status().leader === null) return server.view()
-  try {
-    return await cluster.raft()
-  } catch (error) {
-    if (server && error instanceof OvlError && error.kind === "unavailable") return server.view()
-    throw error
-  }
+  const ofLeader = server.status().leader === null ? null : await cluster.raft().catch(nullIfUnavailable)
+  return ofLeader ?? server.view()
 }

@@ -18,6 +18,7 @@ import {
   type TenantView,
 } from "../../model/tenants/tenant.ts"
 import { PART_PLURALS, byPart } from "../../model/resources.ts"
+import { nullIfUnavailable } from "../cluster-info.ts"
 import { flagSchema, type ApiRoute, type RouteCall, route } from "../route.ts"
 import { tenantNotFound } from "../tenant-scope.ts"
 import { tenantRemoval } from "./removal-lists.ts"
@@ -209,13 +210,8 @@ function withAllQuotas(tenant: Tenant) {
 
 /** Returns each tenant's usage of keys and sessions. The map is empty if no server answers. */
 async function storedUsage({ cluster }: Call["node"], names: string[]): Promise<Map<string, StoredUsage>> {
-  try {
-    const answer = names.length > 0 ? await cluster.tenantUsage({ names }) : []
-    return new Map(answer.map(({ name, ...usage }) => [name, usage]))
-  } catch (error) {
-    if (error instanceof OvlError && error.kind === "unavailable") return new Map()
-    throw error
-  }
+  const answer = names.length > 0 ? await cluster.tenantUsage({ names }).catch(nullIfUnavailable) : []
+  return new Map(answer?.map(({ name, ...usage }) => [name, usage]))
 }
 
 function countsByTenant(clusterState: ClusterState): Map<string, typeof NO_RECORDS> {

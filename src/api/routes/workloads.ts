@@ -107,84 +107,54 @@ export const workloadRoutes: ApiRoute[] = [
     handle: (call) => perform(call, { verb: "rm", force: call.query.force }),
   }),
   route({
-    method: "POST",
-    path: "/api/v1/workloads/:name/stop",
-    operationId: "stopWorkload",
+    ...actionRoute("stop"),
     summary:
       "Stop a workload of this node or of `node`: its stop signal, and SIGKILL after graceMs milliseconds or its stop timeout",
     requirement: "write",
-    query: onNodeSchema,
     body: stopSchema,
     answer: { status: 204, mayWarn: "on request" },
-    change: "stop",
-    object: objectOnNode,
     handle: (call) => performChange(call, stopAction("stop", call.body)),
   }),
   route({
-    method: "POST",
-    path: "/api/v1/workloads/:name/start",
-    operationId: "startWorkload",
+    ...actionRoute("start"),
     summary: "Start the stored command of an exited workload of this node or of `node` again",
     // The route needs an administrator, because the workload's command runs as root on the node.
     requirement: "full",
-    query: onNodeSchema,
     body: z.strictObject({}),
     answer: { status: 200, schema: startAnswerSchema },
-    change: "start",
     tenancy: "scoped",
-    object: objectOnNode,
     handle: (call) => performStart(call, { verb: "start" }),
   }),
   route({
-    method: "POST",
-    path: "/api/v1/workloads/:name/restart",
-    operationId: "restartWorkload",
+    ...actionRoute("restart"),
     summary:
       "Stop a workload of this node or of `node` within graceMs milliseconds, and start its stored command again",
     requirement: "full",
-    query: onNodeSchema,
     body: stopSchema,
     answer: { status: 200, schema: startAnswerSchema },
-    change: "restart",
     tenancy: "scoped",
-    object: objectOnNode,
     handle: (call) => performStart(call, stopAction("restart", call.body)),
   }),
   route({
-    method: "POST",
-    path: "/api/v1/workloads/:name/kill",
-    operationId: "killWorkload",
+    ...actionRoute("kill"),
     summary: "Send a signal to the command of a workload of this node or of `node`; with KILL, wait for its end",
     requirement: "write",
-    query: onNodeSchema,
     body: killSchema,
     answer: { status: 204 },
-    change: "kill",
-    object: objectOnNode,
     handle: (call) => perform(call, { verb: "kill", signal: parseSignal(call.body.signal) }),
   }),
   route({
-    method: "POST",
-    path: "/api/v1/workloads/:name/pause",
-    operationId: "pauseWorkload",
+    ...actionRoute("pause"),
     summary: "Suspend the processes of a workload of this node or of `node`",
     requirement: "write",
-    query: onNodeSchema,
     answer: { status: 204 },
-    change: "pause",
-    object: objectOnNode,
     handle: (call) => perform(call, { verb: "pause" }),
   }),
   route({
-    method: "POST",
-    path: "/api/v1/workloads/:name/unpause",
-    operationId: "unpauseWorkload",
+    ...actionRoute("unpause"),
     summary: "Continue the processes of a paused workload of this node or of `node`",
     requirement: "write",
-    query: onNodeSchema,
     answer: { status: 204 },
-    change: "unpause",
-    object: objectOnNode,
     handle: (call) => perform(call, { verb: "unpause" }),
   }),
   route({
@@ -323,4 +293,17 @@ async function otherNodesWith({ node, remoteWorkloads }: RouteCall, name: string
   const list = await waitAtMost(systemClock, SEARCH_MAX_MS, remoteWorkloads.list(clusterState.tenant)).catch(() => null)
   const names = workloadsNamed(list?.workloads ?? [], name).map((each) => each.node)
   return { state: "is", names: names.filter((each) => each !== node.name) }
+}
+
+/** The fields that the routes of all actions on one workload have in common. */
+function actionRoute(verb: WorkloadAction["verb"]) {
+  const path = `/api/v1/workloads/:name/${verb}`
+  return {
+    method: "POST",
+    path,
+    operationId: `${verb}Workload`,
+    query: onNodeSchema,
+    change: verb,
+    object: objectOnNode,
+  } as const
 }
