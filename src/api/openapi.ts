@@ -29,21 +29,24 @@ for (const plural of plurals()) {
   named.add(view, { id: capitalised(kind) })
   if (spec) named.add(spec, { id: `${capitalised(kind)}Spec` })
 }
-named.add(statusViewSchema, { id: "Status" })
-named.add(raftViewSchema, { id: "Raft" })
-named.add(recoveryPreviewSchema, { id: "Recovery" })
-named.add(tokenCreatedSchema, { id: "TokenCreated" })
-named.add(workloadViewSchema, { id: "Workload" })
-named.add(runSpecSchema, { id: "WorkloadSpec" })
-named.add(eventSchema, { id: "Event" })
-named.add(attachSpecSchema, { id: "AttachSpec" })
-named.add(connectSpecSchema, { id: "ConnectSpec" })
-named.add(kvEntrySchema, { id: "KvEntry" })
-named.add(sessionSchema, { id: "Session" })
-named.add(sessionSpecSchema, { id: "SessionSpec" })
-named.add(txnOperationSchema, { id: "TxnOperation" })
-named.add(txnResultSchema, { id: "TxnResult" })
-named.add(errorSchema, { id: "Error" })
+const OTHER_SCHEMAS = {
+  Status: statusViewSchema,
+  Raft: raftViewSchema,
+  Recovery: recoveryPreviewSchema,
+  TokenCreated: tokenCreatedSchema,
+  Workload: workloadViewSchema,
+  WorkloadSpec: runSpecSchema,
+  Event: eventSchema,
+  AttachSpec: attachSpecSchema,
+  ConnectSpec: connectSpecSchema,
+  KvEntry: kvEntrySchema,
+  Session: sessionSchema,
+  SessionSpec: sessionSpecSchema,
+  TxnOperation: txnOperationSchema,
+  TxnResult: txnResultSchema,
+  Error: errorSchema,
+}
+for (const [id, schema] of Object.entries(OTHER_SCHEMAS)) named.add(schema, { id })
 
 type Json = Record<string, unknown>
 
@@ -85,16 +88,16 @@ export function describe(version: string, routes: readonly ApiRoute[]): Json {
 
 function describeRoute(row: ApiRoute): Json {
   const { schema, type, status } = row.answer
-  const content = schema ? { "application/json": { schema: jsonSchema(schema) } } : type ? { [type]: {} } : undefined
+  const content = schema ? jsonContent(schema) : type ? { [type]: {} } : undefined
   return {
     operationId: row.operationId,
     summary: row.summary,
     description: ACCESS[row.requirement],
     tags: ["ovl"],
     parameters: [...pathParameters(row.path), ...queryParameters(row.query), tenantParameter(row)],
-    ...(row.body ? { requestBody: requestBody(row.body) } : {}),
+    requestBody: row.body && requestBody(row.body),
     responses: {
-      [status]: { description: status === 204 ? "Done" : "OK", ...(content ? { content } : {}) },
+      [status]: { description: status === 204 ? "Done" : "OK", content },
       ...(row.answer.mayWarn && { 200: jsonAnswer("Done, with warnings", warningsSchema) }),
       default: jsonAnswer("Error", errorSchema),
     },
@@ -115,21 +118,26 @@ function tenantParameter(row: ApiRoute): Json {
 
 const warningsSchema = z.object({ problems: z.array(problemSchema) })
 
+function jsonContent(schema: z.ZodType): Json {
+  return { "application/json": { schema: jsonSchema(schema) } }
+}
+
 function jsonAnswer(description: string, schema: z.ZodType): Json {
-  return { description, content: { "application/json": { schema: jsonSchema(schema) } } }
+  return { description, content: jsonContent(schema) }
 }
 
 /** Describes a request body for OpenAPI. A missing body counts as `{}`, so it is required only if `{}` is invalid. */
 function requestBody(schema: z.ZodType): Json {
-  return { required: !schema.safeParse({}).success, content: { "application/json": { schema: jsonSchema(schema) } } }
+  return { required: !schema.safeParse({}).success, content: jsonContent(schema) }
 }
 
 function pathParameters(path: string): Json[] {
-  return [...path.matchAll(/:(\w+)/g)].map(([, name]) => pathParameter(name!))
-}
-
-function pathParameter(name: string): Json {
-  return { name, in: "path", required: true, schema: { type: "string" } }
+  return [...path.matchAll(/:(\w+)/g)].map(([, name]) => ({
+    name,
+    in: "path",
+    required: true,
+    schema: { type: "string" },
+  }))
 }
 
 function queryParameters(query: z.ZodObject | undefined): Json[] {

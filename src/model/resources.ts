@@ -89,9 +89,9 @@ type PartRow<Kind, Named> = { kind: Kind; inFile: { name(part: Named): string } 
 
 /** Describes a part of a network: a kind of record that belongs to one network, and that a file lists in its entry. */
 function networkPart<Stored extends Identified & { networkId: string }, View, Spec, const Kind extends string, Named>(
-  row: Resource<Stored, View, Spec> & PartRow<Kind, Named>,
+  row: Omit<Resource<Stored, View, Spec>, "replicate" | "rights"> & PartRow<Kind, Named>,
 ): Resource<Stored, View, Spec> & PartRow<Kind, Named> & { isPart: true } {
-  return { ...row, isPart: true }
+  return { ...row, replicate: "all", rights: TENANT_RIGHTS, isPart: true }
 }
 
 const USUAL_RIGHTS = { read: "read", write: "full" } as const
@@ -230,8 +230,6 @@ export const RESOURCES = {
       ...vips.map((vip) => keys.vipKey(networkId, vip)),
       ...(publish.length > 0 ? [keys.PUBLISHED_SERVICES_PREFIX + id] : []),
     ],
-    replicate: "all",
-    rights: TENANT_RIGHTS,
     inFile: {
       form: "map",
       name: ({ name }: { name: string }) => name,
@@ -259,8 +257,6 @@ export const RESOURCES = {
     view: ruleViewSchema,
     spec: ruleSpecSchema,
     indexKeys: ({ id, networkId }) => [keys.networkRulesPrefix(networkId) + id],
-    replicate: "all",
-    rights: TENANT_RIGHTS,
     inFile: {
       form: "list",
       name: describeRule,
@@ -283,8 +279,6 @@ export const RESOURCES = {
     view: routeViewSchema,
     spec: routeSpecSchema,
     indexKeys: ({ id, networkId }) => [keys.networkRoutesPrefix(networkId) + id],
-    replicate: "all",
-    rights: TENANT_RIGHTS,
     inFile: {
       form: "list",
       name: describeRoute,
@@ -305,8 +299,6 @@ export const RESOURCES = {
     view: nameViewSchema,
     spec: nameSpecSchema,
     indexKeys: ({ id, networkId }) => [keys.ownNamesPrefix(networkId) + id],
-    replicate: "all",
-    rights: TENANT_RIGHTS,
     inFile: { form: "map", name: ({ name }: { name: string }) => name, entry: (record) => entryOfName(record) },
     event(id, record, nameOfNetwork): ResourceEvent {
       if (!record) return { type: "name_removed", message: `name ${id} removed`, fields: { id } }

@@ -27,7 +27,6 @@ export const APPLY_METHODS = {
       stopsTraffic: z.boolean(),
       revision,
     }),
-    decidedBy: "leader",
     durationMs: () => APPLY_MAX_MS,
   }),
 }

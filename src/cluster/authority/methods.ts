@@ -11,7 +11,6 @@ export const ROLL_CALL_MS = 5_000
 
 const byOwnNode = {
   requires: "node",
-  decidedBy: "leader",
   repeatable: true,
   nodes: ({ nodeId }: { nodeId: string }) => [nodeId],
 } as const
@@ -25,7 +24,6 @@ export const AUTHORITY_METHODS = {
     requires: "admin",
     params: z.strictObject({ without: z.array(idSchema).max(LEFT_OUT_MAX), dryRun: z.boolean() }),
     answer: z.object({ tokens: z.int(), from: z.string() }),
-    decidedBy: "leader",
     repeatable: true,
     durationMs: () => ROLL_CALL_MS,
   }),
@@ -37,7 +35,6 @@ export const AUTHORITY_METHODS = {
     requires: "admin",
     params: z.null(),
     answer: rotationViewSchema.omit({ rotated: true, tokens: true }).extend({ waiting: z.array(idSchema).nullable() }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**

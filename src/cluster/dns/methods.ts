@@ -9,7 +9,6 @@ export const NAME_METHODS = {
     requires: "admin",
     params: nameSpecSchema.omit({ network: true }).extend({ networkId: id, ...authorField }),
     answer: z.object({ record: nameRecordSchema, revision }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /** Removes a record or a zone. Errors: name_not_found. */
@@ -17,6 +16,5 @@ export const NAME_METHODS = {
     requires: "admin",
     params: z.strictObject({ id, ...authorField }),
     answer: revisionAnswer,
-    decidedBy: "leader",
   }),
 }

@@ -14,7 +14,6 @@ export const LOSS_METHODS = {
       isAfterRestore: z.boolean().optional(),
     }),
     answer: z.null(),
-    decidedBy: "leader",
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
   }),
@@ -23,6 +22,5 @@ export const LOSS_METHODS = {
     requires: "admin",
     params: z.null(),
     answer: z.object({ accepted: z.boolean() }),
-    decidedBy: "leader",
   }),
 }

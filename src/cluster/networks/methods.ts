@@ -23,14 +23,12 @@ export const NETWORK_METHODS = {
     requires: "admin",
     params: networkRequestSchema.extend(authorField),
     answer: z.object({ network: networkRecordSchema, revision, problems: z.array(problemSchema).optional() }),
-    decidedBy: "leader",
   }),
   /** Chooses a subnet for the tenant `default`, and reserves nothing. Errors: subnets_exhausted. */
   chooseSubnet: method({
     requires: "admin",
     params: z.strictObject({ family: z.literal([4, 6]), prefix: z.int().min(0).max(128), from: z.int() }),
     answer: z.object({ subnet: z.string(), isInUse: z.boolean() }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**
@@ -42,7 +40,6 @@ export const NETWORK_METHODS = {
     /** `tenant` is the record of the network's tenant, and is given if the cluster has lost the tenant too. */
     params: z.strictObject({ network: networkRecordSchema, tenant: tenantRecordSchema.optional(), ...authorField }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**
@@ -53,7 +50,6 @@ export const NETWORK_METHODS = {
     requires: "admin",
     params: networkUpdateSchema.extend({ id, ...authorField }),
     answer: z.object({ network: networkRecordSchema, revision }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**
@@ -71,7 +67,6 @@ export const NETWORK_METHODS = {
     }),
     /** `undo` is the command that brings the network back, if the history has the removal. */
     answer: revisionAnswer.extend({ undo: z.string().optional() }),
-    decidedBy: "leader",
     durationMs: ({ force }) => (force ? REMOVAL_MAX_MS : 0),
   }),
   /** Returns the settings that Docker's next network of this name would inherit. */
@@ -79,7 +74,6 @@ export const NETWORK_METHODS = {
     requires: "admin",
     params: networkRecordSchema.pick({ name: true, tenant: true }).strict(),
     answer: z.object({ settings: networkUpdateSchema.nullable() }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /** Drops the settings that Docker's next network of this name would inherit. */
@@ -87,6 +81,5 @@ export const NETWORK_METHODS = {
     requires: "admin",
     params: networkRecordSchema.pick({ name: true, tenant: true }).strict(),
     answer: z.object({ settings: z.object({ secure: z.boolean().optional() }).nullable() }),
-    decidedBy: "leader",
   }),
 }

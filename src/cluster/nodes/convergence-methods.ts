@@ -31,7 +31,6 @@ export const CONVERGENCE_METHODS = {
       timeoutMs: waitMs,
     }),
     answer: z.object({ lagging: z.array(z.string()), failed: z.array(z.string()), revision }),
-    decidedBy: "leader",
     repeatable: true,
     durationMs: ({ serviceIds, timeoutMs }) =>
       (serviceIds.length > 0 ? STAGE_WAIT_MS : 0) + FIRST_CHECKS_WAIT_MS + 2 * timeoutMs,
@@ -50,7 +49,6 @@ export const CONVERGENCE_METHODS = {
       asker: id.optional(),
     }),
     answer: z.object({ lagging: z.array(z.string()) }),
-    decidedBy: "leader",
     repeatable: true,
     nodes: ({ asker }) => (asker === undefined ? [] : [asker]),
     durationMs: ({ timeoutMs }) => timeoutMs,
@@ -69,6 +67,5 @@ export const CONVERGENCE_METHODS = {
     requires: "server",
     params: z.strictObject({ reports: z.array(z.tuple([id, revision])).max(REPORTS_PER_CALL_MAX) }),
     answer: z.null(),
-    decidedBy: "leader",
   }),
 }

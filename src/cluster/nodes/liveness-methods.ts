@@ -28,7 +28,6 @@ export const LIVENESS_METHODS = {
     requires: "node",
     params: announcementSchema,
     answer: pendingRequestsSchema,
-    decidedBy: "leader",
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
     durationMs: () => ANNOUNCE_MAX_MS,
@@ -41,7 +40,6 @@ export const LIVENESS_METHODS = {
     requires: "server",
     params: z.strictObject({ via: id, announcements: z.array(announcementSchema).max(HEARTBEATS_PER_CALL_MAX) }),
     answer: z.object({ declined: z.array(id) }),
-    decidedBy: "leader",
     repeatable: true,
   }),
 }

@@ -14,13 +14,11 @@ export const TOKEN_METHODS = {
     requires: "admin",
     params: tokenRequestSchema,
     answer: tokenCreatedSchema,
-    decidedBy: "leader",
   }),
   listTokens: method({
     requires: "admin",
     params: z.null(),
     answer: z.array(tokenViewSchema),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /** Returns the time on the leader's clock, by which tokens expire, in milliseconds since the epoch. */
@@ -28,7 +26,6 @@ export const TOKEN_METHODS = {
     requires: "node",
     params: z.null(),
     answer: z.object({ now: z.number() }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**
@@ -43,7 +40,7 @@ export const TOKEN_METHODS = {
     repeatable: true,
   }),
   /** Revokes a token by deleting its record. Errors: token_unknown (not_found). */
-  removeToken: method({ requires: "admin", params: z.strictObject({ id }), answer: z.null(), decidedBy: "leader" }),
+  removeToken: method({ requires: "admin", params: z.strictObject({ id }), answer: z.null() }),
   /**
    * Returns what a valid token may do in the API, without counting a use. Only a server of 0.6.0 reads `knowsAccess`.
    * Errors: token_malformed, token_unknown, token_expired, token_role (forbidden).
@@ -52,7 +49,6 @@ export const TOKEN_METHODS = {
     requires: "tenant",
     params: z.strictObject({ token: text, knowsAccess: z.literal(true).optional() }),
     answer: tokenViewSchema.pick({ role: true, access: true, tenant: true }).extend({ expires: z.string().optional() }),
-    decidedBy: "leader",
     repeatable: true,
   }),
 }

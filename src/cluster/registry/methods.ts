@@ -11,7 +11,6 @@ const listEntries = method({
   requires: "tenant",
   params: z.strictObject({ nodeId: idSchema, after: z.string().nullable() }),
   answer: z.object({ page: entriesChangeSchema, version, next: z.string().nullable() }),
-  decidedBy: "leader",
   repeatable: true,
   nodes: ({ nodeId }) => [nodeId],
 })
@@ -29,7 +28,6 @@ export const REGISTRY_METHODS = {
     requires: "tenant",
     params: z.strictObject({ nodeId: idSchema, from: version, to: version, change: entriesChangeSchema }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
   }),
@@ -47,7 +45,6 @@ export const REGISTRY_METHODS = {
       checks: z.array(checkSpecSchema),
     }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**
@@ -58,7 +55,6 @@ export const REGISTRY_METHODS = {
     requires: "tenant",
     params: z.strictObject({ name: textSchema, serviceId: textSchema, checkId: textSchema }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
 }

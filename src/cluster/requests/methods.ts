@@ -45,7 +45,7 @@ export const pendingRequestsSchema = z.object({
 export type PendingRequests = z.infer<typeof pendingRequestsSchema>
 
 // The leader restricts the requests from and to limited nodes: see `limited-requests.ts`.
-const byAnyNode = { requires: "node", decidedBy: "leader" } as const
+const byAnyNode = { requires: "node" } as const
 const byRequester = { ...byAnyNode, nodes: ({ asker }: { asker: string }) => [asker] } as const
 const byTarget = { ...byAnyNode, nodes: ({ nodeId }: { nodeId: string }) => [nodeId] } as const
 const startsRound = { ...byRequester, durationMs: ({ timeoutMs }: { timeoutMs: number }) => timeoutMs }

@@ -9,7 +9,6 @@ export const ROUTE_METHODS = {
     requires: "admin",
     params: routeSpecSchema.omit({ network: true }).extend({ networkId: id, ...authorField }),
     answer: z.object({ route: routeRecordSchema, revision }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /** Removes a route. Errors: route_not_found. */
@@ -17,6 +16,5 @@ export const ROUTE_METHODS = {
     requires: "admin",
     params: z.strictObject({ id, ...authorField }),
     answer: revisionAnswer,
-    decidedBy: "leader",
   }),
 }

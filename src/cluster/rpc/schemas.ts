@@ -68,11 +68,11 @@ export interface Method<P extends z.ZodType, A extends z.ZodType> {
   durationMs?: (params: z.output<P>) => number
 }
 
-/**
- * Returns a row of `METHODS` unchanged. It exists so that the row's functions get the type of the call's parameters.
- */
-export function method<P extends z.ZodType, A extends z.ZodType>(entry: Method<P, A>): Method<P, A> {
-  return entry
+/** Returns a row of `METHODS`, which the leader decides unless the row says otherwise. */
+export function method<P extends z.ZodType, A extends z.ZodType>(
+  entry: Omit<Method<P, A>, "decidedBy"> & Partial<Pick<Method<P, A>, "decidedBy">>,
+): Method<P, A> {
+  return { decidedBy: "leader", ...entry }
 }
 
 export { idSchema }

@@ -9,7 +9,6 @@ export const RULE_METHODS = {
     requires: "admin",
     params: ruleSpecSchema.omit({ network: true }).extend({ networkId: id, ...authorField }),
     answer: z.object({ rule: ruleRecordSchema, revision }),
-    decidedBy: "leader",
     repeatable: true,
   }),
   /**
@@ -20,7 +19,6 @@ export const RULE_METHODS = {
     requires: "tenant",
     params: z.strictObject({ id }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
     endpoints: (params) => [params.id],
   }),
@@ -29,6 +27,5 @@ export const RULE_METHODS = {
     requires: "admin",
     params: z.strictObject({ id, ...authorField }),
     answer: revisionAnswer,
-    decidedBy: "leader",
   }),
 }

@@ -16,7 +16,6 @@ export const SERVER_METHODS = {
     requires: "node",
     params: z.strictObject({ maxAgeMs: z.number().nonnegative() }),
     answer: z.null(),
-    decidedBy: "leader",
     repeatable: true,
     // A slow disk must not count as one that stores nothing.
     durationMs: () => PEER_CALL_TIMEOUT_MS,
@@ -29,7 +28,6 @@ export const SERVER_METHODS = {
     requires: "admin",
     params: z.strictObject({ nodeId: id.nullable() }),
     answer: z.object({ leader: z.string() }),
-    decidedBy: "leader",
     durationMs: () => MEMBER_CHANGE_WAIT_MS,
   }),
   /**
@@ -41,7 +39,6 @@ export const SERVER_METHODS = {
     requires: "admin",
     params: z.strictObject({ id }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     durationMs: () => MEMBER_CHANGE_WAIT_MS,
   }),
 }

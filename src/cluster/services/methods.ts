@@ -34,14 +34,12 @@ export const SERVICE_METHODS = {
       ...authorField,
     }),
     answer: serviceAnswer,
-    decidedBy: "leader",
   }),
   /** Updates a service. Errors: service_not_found, and the errors of `createService`. */
   updateService: method({
     requires: "tenant",
     params: serviceUpdateSchema.extend({ id, ...authorField }),
     answer: serviceAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
   /** Removes a service. Errors: service_not_found. */
@@ -49,7 +47,6 @@ export const SERVICE_METHODS = {
     requires: "admin",
     params: z.strictObject({ id, ...authorField }),
     answer: revisionAnswer,
-    decidedBy: "leader",
   }),
   /**
    * Reports changed check results of service members, with one entry for each member. An omitted field keeps its value.
@@ -59,7 +56,6 @@ export const SERVICE_METHODS = {
     requires: "tenant",
     params: z.array(memberReportSchema).max(ENDPOINTS_PER_CALL_MAX),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
     endpoints: (reports) => reports.map(({ endpointId }) => endpointId),
   }),
@@ -68,7 +64,6 @@ export const SERVICE_METHODS = {
     requires: "admin",
     params: z.strictObject({ serviceId: id, endpointId: id, draining: z.boolean() }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
   /** Stops or resumes new connections to all service members on a node. Errors: node_not_found, not_member. */
@@ -76,7 +71,6 @@ export const SERVICE_METHODS = {
     requires: "admin",
     params: z.strictObject({ id, draining: z.boolean() }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
 }

@@ -16,12 +16,11 @@ const tenantAnswer = z.object({ tenant: tenantRecordSchema, revision })
 
 export const TENANT_METHODS = {
   /** Creates a tenant. Errors: see `tenants/`. */
-  createTenant: method({ requires: "admin", params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
+  createTenant: method({ requires: "admin", params: tenantSpecSchema, answer: tenantAnswer }),
   updateTenant: method({
     requires: "admin",
     params: tenantSpecSchema,
     answer: tenantAnswer,
-    decidedBy: "leader",
     repeatable: true,
   }),
   removeTenant: method({
@@ -29,7 +28,6 @@ export const TENANT_METHODS = {
     /** `force` also removes everything that the tenant owns. */
     params: z.strictObject({ name: tenantNameSchema, force: z.boolean().optional(), ...authorField }),
     answer: revisionAnswer,
-    decidedBy: "leader",
     durationMs: ({ force }) => (force ? TENANT_REMOVAL_MAX_MS : 0),
   }),
   /** Returns each tenant's usage of keys and sessions. */

@@ -35,7 +35,6 @@ export const WIREGUARD_METHODS = {
     requires: "admin",
     params: z.strictObject({ id, by: id }),
     answer: z.object({ revision: revisionSchema, lacksTakeover: z.boolean() }),
-    decidedBy: "leader",
     repeatable: true,
     nodes: ({ by }) => [by],
   }),
