@@ -1,7 +1,7 @@
 /**
  * `/api/v1/workloads`: the workloads of `ovl run`. A request is about this node, unless its query names another node.
  */
-import { problemSchema } from "../../model/nodes/node.ts"
+import { warningsField } from "../../model/nodes/node.ts"
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
 import { waitAtMost } from "../../base/clock.ts"
@@ -39,7 +39,7 @@ type OnNode = z.infer<typeof onNodeSchema>
 const runAnswerSchema = z.object({
   workload: workloadViewSchema,
   enter: enterSpecSchema,
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 
 const stopSchema = z.strictObject({ graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS).optional() })

@@ -1,7 +1,7 @@
 /** The calls that create, change and remove networks: rows of `METHODS`. */
 import * as z from "zod"
 import { networkRecordSchema, networkUpdateSchema } from "../../model/networks/network.ts"
-import { problemSchema } from "../../model/nodes/node.ts"
+import { warningsField } from "../../model/nodes/node.ts"
 import { tenantRecordSchema } from "../../model/tenants/tenant.ts"
 import {
   authorField,
@@ -22,7 +22,7 @@ export const NETWORK_METHODS = {
   createNetwork: method({
     requires: "admin",
     params: networkRequestSchema.extend(authorField),
-    answer: z.object({ network: networkRecordSchema, revision, problems: z.array(problemSchema).optional() }),
+    answer: z.object({ network: networkRecordSchema, revision, ...warningsField }),
   }),
   /** Chooses a subnet for the tenant `default`, and reserves nothing. Errors: subnets_exhausted. */
   chooseSubnet: method({

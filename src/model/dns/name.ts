@@ -1,7 +1,7 @@
 /** A name of `ovl name`: a network's own DNS record, or a zone whose queries go to other servers. */
 import { originFields } from "../file/origin.ts"
 import * as z from "zod"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 
 /** The length of a name's hexadecimal id. */
 export const NAME_ID_CHARS = 16
@@ -38,7 +38,6 @@ export const nameViewSchema = nameRecordSchema.omit({ networkId: true }).extend(
   tenant: z.string().optional(),
   /** The addresses that a record's targets have now. A zone has no such field. */
   addresses: z.array(z.string()).optional(),
-  /** Warnings about the name. They appear only in the answer to a change, and only if there are any. */
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type NameView = z.infer<typeof nameViewSchema>

@@ -10,7 +10,7 @@ import { CONTAINER_PATTERN } from "../name-rule.ts"
 import { LABELS_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { labelsSchema } from "../labels.ts"
 import { foldName, nameSchema } from "../names.ts"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 import { portMappingSchema } from "../ports/port-mapping-schema.ts"
 import { bareIp } from "../addresses/ip.ts"
 import { clientSettingsSchema, clientSpecSchema, clientViewSchema, serverSchema } from "../wireguard/schemas.ts"
@@ -296,5 +296,5 @@ export const endpointViewSchema = z.object({
 export type EndpointView = z.infer<typeof endpointViewSchema>
 
 /** The response to an attach. `problems` names the nodes that have not confirmed the endpoint, or a tunnel for it. */
-export const attachedViewSchema = endpointViewSchema.extend({ problems: z.array(problemSchema).optional() })
+export const attachedViewSchema = endpointViewSchema.extend(warningsField)
 export type AttachedView = z.infer<typeof attachedViewSchema>

@@ -1,7 +1,7 @@
 /** The request and the answer of `ovl apply`, and its limits. */
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 import { PART_KINDS, titleOf } from "./parts.ts"
 import { PART_PLURALS } from "../resources.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
@@ -68,8 +68,7 @@ export const applyViewSchema = z.object({
   kept: z.array(objectNameSchema.extend({ settings: z.record(z.string(), z.unknown()) })).optional(),
   /** A shell command that undoes the changes. Present only after a removal, and only if the history has such a command. */
   undo: z.string().optional(),
-  /** Warnings about the changes. Absent if there are none. */
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type ApplyView = z.infer<typeof applyViewSchema>
 

@@ -10,7 +10,7 @@ import { type EndpointView, endpointViewSchema } from "../endpoints/endpoint.ts"
 import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "../kernel/kernel-view.ts"
 import { labelsSchema } from "../labels.ts"
 import { foldName, nameSchema } from "../names.ts"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 import { settingFields, STORED_FLAG_FIELDS } from "./setting-schemas.ts"
 import { IN_PLACE_SETTINGS, SETTINGS, SPARSE_FLAGS } from "./setting-table.ts"
 import { enforcesRules } from "./closed-to.ts"
@@ -184,8 +184,7 @@ export const networkViewSchema = z.object({
    * endpoint on the network.
    */
   kernel: kernelViewSchema.nullable().optional(),
-  /** Warnings about a change. Present only in the answer to a change that has any. */
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type NetworkView = z.infer<typeof networkViewSchema>
 

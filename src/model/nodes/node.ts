@@ -199,6 +199,9 @@ export const problemSchema = z.object({
   symptom: z.string().optional(),
 })
 
+/** The warnings in the answer to a request. The field is left out if there are none. */
+export const warningsField = { problems: z.array(problemSchema).optional() }
+
 const forwardingViewSchema = z.object({
   network: z.string(),
   tenant: z.string(),
@@ -309,11 +312,11 @@ export type NodeUpdate = z.infer<typeof nodeUpdateSchema>
 export const nodeUpdatedSchema = nodeViewSchema.extend({
   /** The number of endpoints that were removed because the node no longer serves their tenants. */
   removedEndpoints: z.int(),
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type NodeUpdated = z.infer<typeof nodeUpdatedSchema>
 
-export const nodeDrainedSchema = nodeViewSchema.extend({ problems: z.array(problemSchema).optional() })
+export const nodeDrainedSchema = nodeViewSchema.extend(warningsField)
 export type NodeDrained = z.infer<typeof nodeDrainedSchema>
 
 /** The fields that restrict a token. A token without them, as 0.6.0 has created, joins nodes and opens the API. */

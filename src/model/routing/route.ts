@@ -1,7 +1,7 @@
 /** A route leads the workloads of a network to a destination beyond it, through a workload or a node. */
 import { originFields } from "../file/origin.ts"
 import * as z from "zod"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 
 /** The length of a route's hexadecimal id. It is short enough that every listing and message has the whole id. */
 export const ROUTE_ID_CHARS = 16
@@ -68,7 +68,6 @@ export const routeViewSchema = routeRecordSchema.omit({ networkId: true, nodeIds
    * Set while the router's node does not say whether it forwards. `state` then follows from the cluster state alone.
    */
   unverified: z.literal(true).optional(),
-  /** Warnings about the route. They appear only in the answer to a change, and only if there are any. */
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type RouteView = z.infer<typeof routeViewSchema>

@@ -3,7 +3,7 @@
  */
 import { appliedSchema, originFields } from "../file/origin.ts"
 import * as z from "zod"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 
 /** The length of a rule's hexadecimal id. It is short enough that every listing and message has the whole id. */
 export const RULE_ID_CHARS = 16
@@ -42,7 +42,6 @@ export const ruleViewSchema = ruleRecordSchema.omit({ networkId: true, applied: 
   network: z.string(),
   /** The network's tenant; left out for `default`. */
   tenant: z.string().optional(),
-  /** Warnings about the rule. They appear only in the answer to a change, and only if there are any. */
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type RuleView = z.infer<typeof ruleViewSchema>

@@ -5,7 +5,7 @@
 import { appliedSchema, originFields } from "../file/origin.ts"
 import * as z from "zod"
 import { nameSchema } from "../names.ts"
-import { problemSchema } from "../nodes/node.ts"
+import { warningsField } from "../nodes/node.ts"
 import { portMappingSchema } from "../ports/port-mapping-schema.ts"
 
 /** The longest output of a check that is stored. */
@@ -242,8 +242,7 @@ export const serviceViewSchema = z.object({
    * get the service listed.
    */
   catalog: z.object({ listing: listingSchema, hint: z.string().optional() }).optional(),
-  /** Warnings about the service. The field is left out if there are none. */
-  problems: z.array(problemSchema).optional(),
+  ...warningsField,
 })
 export type ServiceView = z.infer<typeof serviceViewSchema>
 

@@ -5,7 +5,7 @@
 import * as z from "zod"
 import { type ErrorKind, isErrorKind } from "../../base/error-kind.ts"
 import { STOP_GRACE_MAX_MS } from "../../base/limits.ts"
-import { problemSchema } from "../nodes/node.ts"
+import { problemSchema, warningsField } from "../nodes/node.ts"
 import { SIGRTMAX } from "./signals.ts"
 import { workloadViewSchema } from "./workload.ts"
 import type { Problem } from "../problem.ts"
@@ -65,7 +65,7 @@ export const taskStateSchema = z.discriminatedUnion("state", [
   z.object({ state: z.literal("working") }),
   /** The next piece of output, in base64. `data` is empty while no output is available. */
   z.object({ state: z.literal("output"), data: z.base64() }),
-  z.object({ state: z.literal("done"), problems: z.array(problemSchema).optional() }),
+  z.object({ state: z.literal("done"), ...warningsField }),
   z.object({
     state: z.literal("failed"),
     error: z.object({
