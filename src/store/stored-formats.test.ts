@@ -114,7 +114,7 @@ test("calls between servers", () => {
   )
 })
 
-test("snapshots and the state sent to a server that lags", () => {
+test("snapshots and the state sent to a server that lags", async () => {
   expect(hex(encodeRow("e", encodeEntryBody(entry)))).toBe(
     "6500000027000000026bff170100000000018000000000000123456789abcdef0000000000030273310001ff",
   )
@@ -124,7 +124,10 @@ test("snapshots and the state sent to a server that lags", () => {
   const tables = memoryTables()
   tables.entries.put("k\xff", value)
   tables.meta.put("state", value)
-  expect(hex(exportStateChunk(tables, "").bytes)).toBe(
-    "012f796a520000050000000373746174650001ff010002000000036bff0001ff",
+  const chunk = await exportStateChunk(
+    () => tables,
+    "",
+    async () => {},
   )
+  expect(hex(chunk.bytes)).toBe("012f796a520000050000000373746174650001ff010002000000036bff0001ff")
 })

@@ -8,8 +8,13 @@ import { StateMachine } from "../../src/store/state/state-machine.ts"
 import { openLmdbBackend } from "../../src/store/tables/lmdb-backend.ts"
 import { decodeCommand } from "../../src/store/state/command-codec.ts"
 import { decodeLogRow, decodeNumbers, logKey, NUMBERS_KEY } from "../../src/store/replicated/raft-rows.ts"
-import { exportStateChunk, importStateChunk } from "../../src/store/replicated/state-chunks.ts"
-import { type MemoryTables, memoryTables, type ReadTables, type Tables } from "../../src/store/tables/tables.ts"
+import {
+  type MemoryTables,
+  memoryTables,
+  type ReadTables,
+  TABLE_NAMES,
+  type Tables,
+} from "../../src/store/tables/tables.ts"
 
 /** Index that the first write of a cluster leaves: the log starts after it with an empty state. */
 const BEGINNING = 1
@@ -64,21 +69,18 @@ export function applyEntries(state: Tables, entries: readonly Entry[]): void {
 
 export function copyOfState(tables: ReadTables): MemoryTables {
   const copy = memoryTables()
-  for (const piece of piecesOf(tables)) importStateChunk(copy, piece)
+  for (const { name, key, value } of rowsOf(tables)) copy[name].put(key, value)
   return copy
 }
 
 /** Equal where the states are equal, byte for byte. */
 export function digestOfState(tables: ReadTables): string {
   const hash = new Bun.CryptoHasher("sha256")
-  for (const piece of piecesOf(tables)) hash.update(piece)
+  for (const { name, key, value } of rowsOf(tables))
+    hash.update(JSON.stringify([name, key, value.length])).update(value)
   return hash.digest("hex")
 }
 
-function* piecesOf(tables: ReadTables): Generator<Uint8Array> {
-  for (let cursor: string | null = ""; cursor !== null;) {
-    const { bytes, next } = exportStateChunk(tables, cursor)
-    yield bytes
-    cursor = next
-  }
+function rowsOf(tables: ReadTables) {
+  return TABLE_NAMES.flatMap((name) => tables[name].page("", null, 2 ** 30).map((row) => ({ name, ...row })))
 }

@@ -7,7 +7,7 @@ import { randomHex } from "../../base/random.ts"
 import { takeTurn } from "../../linux/runtime/slices.ts"
 import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { leaderChanged } from "../errors.ts"
-import { exportStateChunkInSlices, STATE_PIECE_MAX_BYTES, type StateChunk } from "../replicated/state-chunks.ts"
+import { exportStateChunk, STATE_PIECE_MAX_BYTES, type StateChunk } from "../replicated/state-chunks.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, isOutage } from "./errors.ts"
 import { leaseIs, not, put, remove, revisionIs } from "./gateway.ts"
@@ -146,7 +146,7 @@ export class LogUpkeep {
     const { tables, release } = this.copy.state.memtables.pin()
     try {
       for (let cursor: string | null = ""; cursor !== null; snapshot.chunks++) {
-        const { bytes, next }: StateChunk = await exportStateChunkInSlices(() => tables, cursor, takeTurn)
+        const { bytes, next }: StateChunk = await exportStateChunk(() => tables, cursor, takeTurn)
         const key = this.context.keys.chunk(snapshot.id, snapshot.chunks)
         await write([put(key, encodeChunk(key, bytes))])
         cursor = next

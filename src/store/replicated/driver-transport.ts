@@ -9,7 +9,7 @@ import type { NodeId } from "../../raft/types.ts"
 import { KEY_ROOM_MIN_BYTES } from "../limits.ts"
 import type { Backend, Stage } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
-import { exportStateChunkInSlices, importStateChunk, type StateChunk } from "./state-chunks.ts"
+import { exportStateChunk, importStateChunk, type StateChunk } from "./state-chunks.ts"
 import type { RaftConsensus } from "./raft-consensus.ts"
 import type { RaftDriver } from "./driver.ts"
 import type { SnapshotOffer } from "./driver-environment.ts"
@@ -76,7 +76,7 @@ export class DriverTransport {
    */
   snapshotChunk(index: number, cursor: string): Promise<StateChunk> {
     const pause = () => this.#backend.endOfTurn()
-    return exportStateChunkInSlices(() => this.#pinned(index), cursor, pause)
+    return exportStateChunk(() => this.#pinned(index), cursor, pause)
   }
 
   #pinned(index: number): ReadTables {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { STATE_PIECE_MAX_BYTES } from "./state-chunks.ts"
+import { STATE_PIECE_MAX_BYTES, type StateChunk } from "./state-chunks.ts"
 import { exportStateChunk, importStateChunk } from "./state-chunks.ts"
 import { memoryTables, type MemoryTables, TABLE_NAMES } from "../tables/tables.ts"
 
@@ -19,19 +19,26 @@ const dump = (tables: MemoryTables): string[] =>
     tables[name].page("", null, 1e9).map(({ key, value }) => `${name} ${key} ${Bun.hash(value)} ${value.length}`),
   )
 
-function pieces(tables: MemoryTables): Uint8Array[] {
+const chunkAt = (tables: MemoryTables, cursor: string) =>
+  exportStateChunk(
+    () => tables,
+    cursor,
+    async () => {},
+  )
+
+async function pieces(tables: MemoryTables): Promise<Uint8Array[]> {
   const all: Uint8Array[] = []
   for (let cursor: string | null = ""; cursor !== null;) {
-    const { bytes, next } = exportStateChunk(tables, cursor)
+    const { bytes, next }: StateChunk = await chunkAt(tables, cursor)
     all.push(bytes)
     cursor = next
   }
   return all
 }
 
-test("what is loaded from all chunks is the same state", () => {
+test("what is loaded from all chunks is the same state", async () => {
   const tables = full()
-  const all = pieces(tables)
+  const all = await pieces(tables)
   const sizes = all.map((piece) => piece.length)
   expect(sizes.length).toBeGreaterThan(3)
   expect(sizes.filter((size) => size > STATE_PIECE_MAX_BYTES).length).toBe(1)
@@ -40,18 +47,18 @@ test("what is loaded from all chunks is the same state", () => {
   expect(dump(loaded)).toEqual(dump(tables))
 })
 
-test("an empty state is one empty chunk", () => {
-  const [piece, ...more] = pieces(memoryTables())
+test("an empty state is one empty chunk", async () => {
+  const [piece, ...more] = await pieces(memoryTables())
   expect(more).toEqual([])
   const loaded = memoryTables()
   importStateChunk(loaded, piece!)
   expect(dump(loaded)).toEqual([])
 })
 
-test("a damaged, truncated or newer chunk is refused", () => {
+test("a damaged, truncated or newer chunk is refused", async () => {
   const tables = memoryTables()
   tables.meta.put("a", Uint8Array.of(1, 2, 3))
-  const [piece] = pieces(tables)
+  const [piece] = await pieces(tables)
   const load = (bytes: Uint8Array) => () => importStateChunk(memoryTables(), bytes)
   for (let i = 0; i < piece!.length; i++) {
     const bad = piece!.slice()
@@ -59,5 +66,5 @@ test("a damaged, truncated or newer chunk is refused", () => {
     expect(load(bad)).toThrow(i === 0 ? "does not know" : "damaged")
     expect(load(piece!.subarray(0, i))).toThrow("damaged")
   }
-  expect(() => exportStateChunk(tables, "\x7f")).toThrow("names no table")
+  await expect(chunkAt(tables, "\x7f")).rejects.toThrow("names no table")
 })

@@ -25,34 +25,18 @@ export interface StateChunk {
 }
 
 /**
- * Returns the chunk at `cursor`, which is "" for the first. `tables` must be pinned, or the chunks do not fit together.
- * Throws `state_cursor_invalid` (invalid).
+ * Returns the chunk at `cursor`, which is "" for the first, and pauses after every PAGE_ROWS_MAX rows. `tables` is
+ * called before each read. They must be pinned, or the chunks do not fit together. Throws `state_cursor_invalid`.
  */
-export function exportStateChunk(tables: ReadTables, cursor: string): StateChunk {
-  const steps = exportStateChunkSteps(() => tables, cursor)
-  for (;;) {
-    const step = steps.next()
-    if (step.done) return step.value
-  }
-}
-
-/** Returns the chunk at `cursor`, and pauses after every PAGE_ROWS_MAX rows. `tables` is called before each read. */
-export async function exportStateChunkInSlices(
+export async function exportStateChunk(
   tables: () => ReadTables,
   cursor: string,
   pause: () => Promise<void>,
 ): Promise<StateChunk> {
-  for (const steps = exportStateChunkSteps(tables, cursor); ; await pause()) {
-    const step = steps.next()
-    if (step.done) return step.value
-  }
-}
-
-function* exportStateChunkSteps(tables: () => ReadTables, cursor: string): Generator<void, StateChunk> {
   const chunk = new ChunkWriter()
   let [table, from] = readCursor(cursor)
   for (; table < TABLE_NAMES.length; table++, from = "") {
-    const rest = yield* fillFrom(chunk, tables, table, from)
+    const rest = await fillFrom(chunk, tables, table, from, pause)
     if (rest !== null) return { bytes: chunk.finish(), next: String.fromCharCode(table) + rest }
   }
   return { bytes: chunk.finish(), next: null }
@@ -82,15 +66,16 @@ export function importStateChunk(tables: Tables, chunk: Uint8Array): void {
  * Adds a table's rows to the chunk, starting at the key `from`. Returns the key to continue with when the chunk is
  * full, or null at the end of the table.
  */
-function* fillFrom(
+async function fillFrom(
   chunk: ChunkWriter,
   tables: () => ReadTables,
   table: number,
   from: string,
-): Generator<void, string | null> {
+  pause: () => Promise<void>,
+): Promise<string | null> {
   // Start with a small page of rows and double its size, because the first values may be large.
   for (let size = 2; ; size = Math.min(PAGE_ROWS_MAX, 2 * size)) {
-    if (size === PAGE_ROWS_MAX) yield
+    if (size === PAGE_ROWS_MAX) await pause()
     const page = tables()[TABLE_NAMES[table]!].page(from, null, size)
     for (const { key, value } of page) if (!chunk.add(table, key, value)) return key
     if (page.length < size) return null
