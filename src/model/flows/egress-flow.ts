@@ -14,6 +14,9 @@ export function askedNameOf({ to }: Pick<FlowRow, "to">): string | null {
 }
 
 /** Any other protocol than UDP and ICMP counts as TCP. It has no port, so only a rule without ports allows it. */
-export function connectionOf(flow: Pick<FlowRow, "protocol" | "port">): Pick<EgressConnection, "protocol" | "port"> {
+export function connectionOf(flow: Pick<FlowRow, "protocol" | "port">): {
+  protocol: EgressConnection["protocol"]
+  port: number
+} {
   return { protocol: flow.protocol === "icmp" || flow.protocol === "udp" ? flow.protocol : "tcp", port: flow.port ?? 0 }
 }

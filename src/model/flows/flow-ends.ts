@@ -34,6 +34,7 @@ import { isUpgraded } from "../versions.ts"
 import { DNS_PREFIX, formatSelector, isNameSelector, labelSelectorText, parseSelector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import { findPort } from "../services/settings.ts"
+import { connectionOf } from "./egress-flow.ts"
 import { CONSUL_FLOW_END, type FlowEnd, type SeenFlow, splitFlowEnd, type Traits } from "./flow.ts"
 
 /**
@@ -404,9 +405,8 @@ export class FlowEnds {
    */
   #translated(flow: SeenFlow, family: Family): { connection: Connection; service?: ServiceRecord } {
     // Any other protocol is treated as TCP port 0: no range has that port, so only a rule without ports allows it.
-    const protocol = flow.protocol === "icmp" || flow.protocol === "udp" ? flow.protocol : "tcp"
+    const { protocol, port } = connectionOf(flow)
     const [kind, name] = splitFlowEnd(flow.to)
-    const port = flow.port ?? 0
     const ends = { from: this.#connectionEnd(flow.from, family), to: this.#connectionEnd(flow.to, family) }
     const service = kind === "service" ? this.clusterState.serviceNamed(this.networkId, name) : undefined
     const target = service && protocol !== "icmp" ? findPort(service, { protocol, port })?.target : undefined

@@ -1,5 +1,6 @@
 /** Finds the endpoint that forwards for a route: the workload of `--via`, or a node's router namespace for `--node`. */
 import { OvlError } from "../../base/errors.ts"
+import { sortedBy } from "../../base/sort.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { isHost, isRouterEndpoint, isWireguardClient } from "../endpoints/endpoint-kind.ts"
@@ -40,5 +41,5 @@ export function routerOf(clusterState: ClusterState, route: RouteRecord): Endpoi
   const order = ({ nodeId, created, id }: EndpointRecord) =>
     `${clusterState.alive.has(nodeId) ? 0 : 1} ${created} ${id}`
   const placed = named.filter((each) => each.netns !== null && !each.isUnsafeRouter && mayForward(each))
-  return placed.sort((a, b) => (order(a) < order(b) ? -1 : 1))[0] ?? null
+  return sortedBy(placed, order)[0] ?? null
 }

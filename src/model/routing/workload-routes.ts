@@ -1,4 +1,5 @@
 /** Computes the kernel routes that a workload's namespace gets from the routes of its networks. Pure. */
+import { sortedBy } from "../../base/sort.ts"
 import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { addressesOf, bareAddressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
@@ -89,9 +90,9 @@ export function workloadRoutes(
   routerOf: (route: RouteRecord) => EndpointRecord | null,
 ): WorkloadRoutes | null {
   const order = ({ created, ifname }: EndpointRecord) => `${created} ${ifname}`
-  const all = endpoints
-    .toSorted((a, b) => (order(a) < order(b) ? -1 : 1))
-    .flatMap((endpoint) => routesOfEndpoint(clusterState, endpoint).map((route) => ({ route, endpoint })))
+  const all = sortedBy(endpoints, order).flatMap((endpoint) =>
+    routesOfEndpoint(clusterState, endpoint).map((route) => ({ route, endpoint })),
+  )
   if (all.length === 0) return null
   const routes = new Map<string, WorkloadRoute>()
   for (const { route, endpoint } of all)

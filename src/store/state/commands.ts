@@ -70,8 +70,7 @@ export function transactionCommand(transaction: Transaction, at: number): Valida
   let bytes = COMMAND_BYTES
   for (const condition of compare) bytes += compareBytes(condition)
   for (const operation of operations) bytes += operationBytes(operation)
-  if (bytes > TRANSACTION_MAX_BYTES)
-    throw tooLarge("transaction_too_large", `${bytes} bytes of keys and values, ${TRANSACTION_MAX_BYTES} are allowed`)
+  checkSize(bytes)
   // A transaction that mostly deletes needs no space: removing an endpoint or a network also updates a counter, and
   // must work on a full disk.
   const puts = operations.filter((operation) => operation.op === "put").length
@@ -108,8 +107,7 @@ export function checkReading(verbs: KvVerb[]): void {
 function verbsBytes(verbs: KvVerb[]): number {
   if (verbs.length > VERBS_MAX) throw tooLarge("transaction_too_large", `more than ${VERBS_MAX} verbs`)
   const bytes = verbs.reduce((sum, verb) => sum + verbBytes(verb), COMMAND_BYTES)
-  if (bytes > TRANSACTION_MAX_BYTES)
-    throw tooLarge("transaction_too_large", `${bytes} bytes of keys and values, ${TRANSACTION_MAX_BYTES} are allowed`)
+  checkSize(bytes)
   return bytes
 }
 
@@ -182,6 +180,11 @@ export function discardCommand(id: string, at: number): ValidatedCommand {
 
 function deletionCommand(command: Command): ValidatedCommand {
   return { command, bytes: COMMAND_BYTES + LEASE_ID_MAX_BYTES, space: "none" }
+}
+
+function checkSize(bytes: number): void {
+  if (bytes > TRANSACTION_MAX_BYTES)
+    throw tooLarge("transaction_too_large", `${bytes} bytes of keys and values, ${TRANSACTION_MAX_BYTES} are allowed`)
 }
 
 function compareBytes(condition: Compare): number {

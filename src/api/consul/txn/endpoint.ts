@@ -1,5 +1,6 @@
 /** Consul's `/v1/txn`: carries out all operations with one index, or none. */
 import { ERROR_CODE_HEADER, OvlError } from "../../../base/errors.ts"
+import { onlyReads } from "../../../store/state/verbs.ts"
 import type { KvResult, KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
@@ -9,7 +10,7 @@ import { parseJson } from "../json.ts"
 import { shownKey } from "../kv/key.ts"
 import { readVerbs, writeVerbs } from "../kv/verbs.ts"
 import { freshnessHeaders, jsonText, renderEntry } from "../respond.ts"
-import { onlyReads, type Parsed, parseTxn, type TxnError } from "./parse.ts"
+import { type Parsed, parseTxn, type TxnError } from "./parse.ts"
 
 const TXN_BODY_MAX_BYTES = 12_582_912
 
@@ -24,7 +25,7 @@ export const txnEndpoint: ConsulEndpoint = {
     const parsed = parse(call)
     if ("refusal" in parsed) return parsed.refusal
     if ("errors" in parsed) return errorResponse(parsed.errors, call.pretty)
-    return onlyReads(parsed.verbs) ? read(call, parsed.verbs) : write(call, parsed.verbs)
+    return parsed.verbs.every(onlyReads) ? read(call, parsed.verbs) : write(call, parsed.verbs)
   },
 }
 

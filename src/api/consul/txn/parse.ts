@@ -1,5 +1,6 @@
 /** Parses the body of `PUT /v1/txn` to verbs of the store, by Consul's rules. */
 import { isProtectedKey, kvKey } from "../../../model/store/keys.ts"
+import { onlyReads } from "../../../store/state/verbs.ts"
 import type { KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import { parseUint64, toByteString } from "../decode.ts"
@@ -22,12 +23,6 @@ export type Parsed = { verbs: KvVerb[] } | { errors: TxnError[] } | { refusal: R
 /** Operations on Consul's service registry, which transactions do not support. */
 const OTHER_KINDS = ["Node", "Service", "Check", "Session"]
 const FIELDS = ["Verb", "Key", "Value", "Flags", "Index", "Session", "Namespace", "Partition"]
-const READING = new Set(["get", "get-or-empty", "get-tree", "check-session", "check-index", "check-not-exists"])
-
-export function onlyReads(verbs: KvVerb[]): boolean {
-  return verbs.every(({ verb }) => READING.has(verb))
-}
-
 /** Parses a transaction's operations. Throws SyntaxError if the JSON does not have the expected structure. */
 export function parseTxn(body: unknown, limits: TxnLimits): Parsed {
   if (body !== null && !Array.isArray(body)) throw new SyntaxError("the body is not a list")
@@ -68,7 +63,7 @@ function parseOperation(operation: JsonObject, limits: TxnLimits): KvVerb | stri
   }
   const key = toByteString(keyText).replace(/^\/+/, "")
   const verb = makeVerb(stringField(kv, "Verb"), kv, { key: kvKey(key), value })
-  const writes = typeof verb !== "string" && !READING.has(verb.verb)
+  const writes = typeof verb !== "string" && !onlyReads(verb)
   // Deleting a tree that contains the protected keys skips them; one inside them is refused like a single key.
   return (writes && isProtectedKey(limits.kvPrefix, key) && refuseProtected(limits.kvPrefix, key)) || verb
 }
