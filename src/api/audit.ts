@@ -200,27 +200,25 @@ function refusalKey(line: AuditLine): string {
 
 /** Allows `max` lines per second. Reports the number of dropped lines at most a second after the first drop. */
 class RateLimit {
-  readonly #max: number
-  readonly #clock: Clock
-  readonly #onOmitted: (count: number) => void
   #second = Number.NEGATIVE_INFINITY
   #passed: Shares
   #leftOut = 0
   readonly #report: Timer
 
-  constructor(max: number, clock: Clock, onOmitted: (count: number) => void) {
-    this.#max = max
+  constructor(
+    private readonly max: number,
+    private readonly clock: Clock,
+    private readonly onOmitted: (count: number) => void,
+  ) {
     this.#passed = new Shares(max)
-    this.#clock = clock
-    this.#onOmitted = onOmitted
     this.#report = new Timer(clock, () => this.#reportOmitted())
   }
 
   allow(share: string): boolean {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     if (now - this.#second >= SECOND_MS) {
       this.#second = now
-      this.#passed = new Shares(this.#max)
+      this.#passed = new Shares(this.max)
     }
     if (this.#passed.admits(share)) {
       this.#passed.take(share)
@@ -239,7 +237,7 @@ class RateLimit {
   #reportOmitted(): void {
     const count = this.#leftOut
     this.#leftOut = 0
-    if (count > 0) this.#onOmitted(count)
+    if (count > 0) this.onOmitted(count)
   }
 }
 
@@ -293,13 +291,10 @@ const CACHED_MAX = 256
  * is ignored, as in a Consul without ACLs.
  */
 export class TokenIdentifier {
-  readonly #cluster: Pick<Cluster, "checkToken">
   /** The cached identities, keyed by the hash of the token. */
   readonly #known = new Map<string, { who: string; until: number }>()
 
-  constructor(cluster: Pick<Cluster, "checkToken">) {
-    this.#cluster = cluster
-  }
+  constructor(private readonly cluster: Pick<Cluster, "checkToken">) {}
 
   /** `token/<id>` for a valid token, else `nobody`. */
   async identify(request: Pick<AccessRequest, "target" | "headers">): Promise<string> {
@@ -317,7 +312,7 @@ export class TokenIdentifier {
   async #check(token: string): Promise<string> {
     try {
       const { id } = parseToken(token)
-      await checkToken(this.#cluster, token)
+      await checkToken(this.cluster, token)
       return `token/${id}`
     } catch {
       return "nobody"

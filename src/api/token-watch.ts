@@ -38,14 +38,12 @@ interface Watched extends Grant {
 type Handler = (request: Request) => Promise<Response>
 
 export class TokenWatch {
-  readonly #cluster: Pick<Cluster, "checkToken">
-  readonly #clock: Clock
   readonly #watched = new Map<string, Watched>()
 
-  constructor(cluster: Pick<Cluster, "checkToken">, clock: Clock) {
-    this.#cluster = cluster
-    this.#clock = clock
-  }
+  constructor(
+    private readonly cluster: Pick<Cluster, "checkToken">,
+    private readonly clock: Clock,
+  ) {}
 
   /**
    * Runs `handle` for as long as the token in `grant` stays valid; `grant` is null for a request that needs no token.
@@ -84,12 +82,12 @@ export class TokenWatch {
   }
 
   async #unlessRevoked(answer: Promise<Response>, watched: Watched, revoked: AbortSignal): Promise<Response> {
-    const start = this.#clock.monotonic()
+    const start = this.clock.monotonic()
     await new Promise<unknown>((resolve) => {
       answer.then(resolve, resolve)
       onAbort(revoked, () => resolve(null))
     })
-    if (!revoked.aborted && this.#clock.monotonic() - start >= WAITED_MIN_MS) await this.#check(watched)
+    if (!revoked.aborted && this.clock.monotonic() - start >= WAITED_MIN_MS) await this.#check(watched)
     if (!revoked.aborted) return answer
     answer.then((unsent) => unsent.body?.cancel()).catch(() => {})
     throw revoked.reason
@@ -97,7 +95,7 @@ export class TokenWatch {
 
   #watch(grant: Grant, listener: (error: OvlError) => void): { watched: Watched; release: () => void } {
     const watched = this.#watched.get(grant.token) ?? this.#begin(grant)
-    watched.confirmedAt = this.#clock.monotonic()
+    watched.confirmedAt = this.clock.monotonic()
     watched.listeners.add(listener)
     const release = () => {
       if (!watched.listeners.delete(listener) || watched.listeners.size > 0) return
@@ -108,7 +106,7 @@ export class TokenWatch {
   }
 
   #begin(grant: Grant): Watched {
-    const timer = new Timer(this.#clock, () => void this.#check(watched))
+    const timer = new Timer(this.clock, () => void this.#check(watched))
     const watched: Watched = { ...grant, listeners: new Set(), confirmedAt: 0, checking: null, timer }
     timer.repeat(CHECK_INTERVAL_MS)
     this.#watched.set(grant.token, watched)
@@ -120,10 +118,10 @@ export class TokenWatch {
    * check.
    */
   #check(watched: Watched): Promise<void> {
-    watched.checking ??= checkToken(this.#cluster, watched.token).then(
+    watched.checking ??= checkToken(this.cluster, watched.token).then(
       () => {
         watched.checking = null
-        watched.confirmedAt = this.#clock.monotonic()
+        watched.confirmedAt = this.clock.monotonic()
       },
       (thrown) => {
         watched.checking = null
@@ -135,8 +133,8 @@ export class TokenWatch {
   }
 
   #isOverdue({ expires, confirmedAt }: Watched): boolean {
-    const hasExpired = expires !== undefined && Date.parse(expires) <= this.#clock.now()
-    return hasExpired || this.#clock.monotonic() - confirmedAt >= UNCONFIRMED_MAX_MS
+    const hasExpired = expires !== undefined && Date.parse(expires) <= this.clock.now()
+    return hasExpired || this.clock.monotonic() - confirmedAt >= UNCONFIRMED_MAX_MS
   }
 }
 

@@ -29,17 +29,15 @@ interface Pending {
 }
 
 export class KeyQuotas {
-  readonly #reader: StateReader
-  readonly #openView: () => PinnedView
   /** The key counts and sizes by folder, only for folders that have keys. */
   readonly #tallies = new Map<string, Tally>()
   readonly #pending = new Map<string, Pending>()
   readonly #admissions = new KeyedQueue()
 
-  constructor(reader: StateReader, openView: () => PinnedView) {
-    this.#reader = reader
-    this.#openView = openView
-  }
+  constructor(
+    private readonly reader: StateReader,
+    private readonly openView: () => PinnedView,
+  ) {}
 
   applied({ growth, revision }: AppliedCommand): void {
     if (this.#tallies.size === 0) return
@@ -125,13 +123,13 @@ export class KeyQuotas {
       if ("value" in verb) written.set(verb.key, verb)
       else if (verb.verb === "delete" || verb.verb === "delete-cas") written.set(verb.key, null)
     }
-    const before = [...written.keys()].flatMap((key) => this.#reader.entry(key) ?? [])
+    const before = [...written.keys()].flatMap((key) => this.reader.entry(key) ?? [])
     const after = [...written.values()].filter((entry) => entry !== null)
     return sumOf(owner, after) - sumOf(owner, before)
   }
 
   #count(folder: string): Tally {
-    const view = this.#openView()
+    const view = this.openView()
     const sizes = { keys: 0, kvBytes: 0 }
     const since = view.reader.header().revision
     const counted = forEachInSlices(entriesOf(view, folder), (entry) => countEntry(sizes, entry, 1))
@@ -144,7 +142,7 @@ export class KeyQuotas {
   }
 
   #hasKeys(folder: string): boolean {
-    return this.#reader.names(folder, "").next().done !== true
+    return this.reader.names(folder, "").next().done !== true
   }
 }
 

@@ -93,9 +93,6 @@ interface NetworkAllocation {
 
 /** Collects the comparisons and operations that create endpoints. An instance serves one decision only. */
 export class EndpointCreation {
-  readonly #store: Store
-  readonly #created: string
-  readonly #earlier: Changes
   readonly #former: FormerEndpoints
   /** The last operation on each key among the removals that precede the creation in the same transaction. */
   readonly #written: Map<string, Operation>
@@ -108,10 +105,11 @@ export class EndpointCreation {
   /**
    * `earlier` holds removals that precede the creation in the same transaction, together with their own comparisons.
    */
-  constructor(store: Store, created: string, earlier: Changes = { compare: [], operations: [] }) {
-    this.#store = store
-    this.#created = created
-    this.#earlier = earlier
+  constructor(
+    private readonly store: Store,
+    private readonly created: string,
+    private readonly earlier: Changes = { compare: [], operations: [] },
+  ) {
     this.#former = new FormerEndpoints(store)
     this.#written = new Map(earlier.operations.flatMap((each) => ("key" in each ? [[each.key, each]] : [])))
   }
@@ -119,13 +117,13 @@ export class EndpointCreation {
   /** Reads a key like `readVersioned`, but as the earlier changes of the transaction leave it. */
   #read<T>(key: string): { value: T | undefined; unchanged: Unchanged } {
     const written = this.#written.get(key)
-    if (!written) return readVersioned<T>(this.#store, key)
+    if (!written) return readVersioned<T>(this.store, key)
     return { value: written.op === "put" ? decode<T>(written) : undefined, unchanged: { key, modRevision: 0 } }
   }
 
   #reservationAt(networkId: string, address: string): ReservationRecord | undefined {
     const isEnded = this.#written.has(keys.reservedAddressKey(networkId, address))
-    return isEnded ? undefined : reservationAt(this.#store, networkId, address)
+    return isEnded ? undefined : reservationAt(this.store, networkId, address)
   }
 
   /**
@@ -148,11 +146,11 @@ export class EndpointCreation {
     }
     return {
       compare: [
-        ...this.#earlier.compare,
-        sharesUnchanged(this.#store),
+        ...this.earlier.compare,
+        sharesUnchanged(this.store),
         ...this.#compare.filter((each) => !("key" in each && this.#written.has(each.key))),
       ],
-      operations: [...this.#earlier.operations, ...this.#operations],
+      operations: [...this.earlier.operations, ...this.#operations],
       result: requests.map((request) => byId.get(request.id)!),
     }
   }
@@ -160,11 +158,11 @@ export class EndpointCreation {
   #allocationFor(networkId: string): NetworkAllocation {
     const known = this.#allocations.get(networkId)
     if (known) return known
-    const network = readRecord(this.#store, "networks", networkId)
+    const network = readRecord(this.store, "networks", networkId)
     const { value: cursor, unchanged } = this.#read<NetworkCursor>(keys.addressCursorKey(networkId))
     if (!network || !cursor) throw notFound("network", networkId)
     const pools = addressPools(network)
-    const stored = { network, pools, cursor, sameCursor: unchanged, stocks: new StockCheck(this.#store, network) }
+    const stored = { network, pools, cursor, sameCursor: unchanged, stocks: new StockCheck(this.store, network) }
     const allocation = { ...stored, addresses: new Map(), macs: new Map() }
     this.#allocations.set(networkId, allocation)
     return allocation
@@ -180,15 +178,15 @@ export class EndpointCreation {
     const reserved = reserve(pool, cursorOf(cursor, pool), address)
     const owner = this.#ownerOf(allocation, address)
     if (owner !== undefined) {
-      const held = readRecord(this.#store, "endpoints", owner)
-      throw addressTaken(address, network, this.#nameOf(owner), held && takeoverHint(this.#store, [held], network.id))
+      const held = readRecord(this.store, "endpoints", owner)
+      throw addressTaken(address, network, this.#nameOf(owner), held && takeoverHint(this.store, [held], network.id))
     }
-    const service = recordByIndex(this.#store, "services", keys.vipKey(network.id, address))
+    const service = recordByIndex(this.store, "services", keys.vipKey(network.id, address))
     if (service) throw heldBy(service, addressTaken(address, network, `service ${service.name}`))
     const reservation = this.#reservationAt(network.id, address)
     if (reservation && reservation.nodeId !== request.spec.nodeId)
-      throw addressTaken(address, network, stoppedContainer(this.#store, reservation))
-    if (wasTakenFrom(this.#store, request.spec.nodeId, network.id, address)) throw addressTakenOver(address, network)
+      throw addressTaken(address, network, stoppedContainer(this.store, reservation))
+    if (wasTakenFrom(this.store, request.spec.nodeId, network.id, address)) throw addressTakenOver(address, network)
     // An endpoint that works already has its address from its own node's stock, or from changes that the store has lost.
     if (!request.spec.inUse) allocation.stocks.requireFree(address)
     allocation.cursor = withCursor(cursor, pool, reserved)
@@ -249,9 +247,9 @@ export class EndpointCreation {
       isRouter(allocation.network, [address]) ||
       spec.routes?.some(({ via }) => via === address) ||
       this.#ownerOf(allocation, address) !== undefined ||
-      this.#store.get(keys.vipKey(allocation.network.id, address)) !== undefined ||
+      this.store.get(keys.vipKey(allocation.network.id, address)) !== undefined ||
       this.#reservationAt(allocation.network.id, address) !== undefined ||
-      wasTakenFrom(this.#store, spec.nodeId, allocation.network.id, address) ||
+      wasTakenFrom(this.store, spec.nodeId, allocation.network.id, address) ||
       allocation.stocks.has(address)
     )
   }
@@ -261,8 +259,8 @@ export class EndpointCreation {
     const allocation = this.#allocationFor(spec.networkId)
     const { network } = allocation
     this.#compareNode(spec.nodeId)
-    this.#compare.push(...checkRouterClaim(this.#store, spec))
-    if (this.#store.get(recordKey("endpoints", id)) || this.#store.get(recordKey("takeovers", id)))
+    this.#compare.push(...checkRouterClaim(this.store, spec))
+    if (this.store.get(recordKey("endpoints", id)) || this.store.get(recordKey("takeovers", id)))
       throw new OvlError("id_taken", `endpoint ${spec.name}: its id is in use`)
     const endpoint: EndpointRecord = {
       id,
@@ -288,7 +286,7 @@ export class EndpointCreation {
       ...(spec.owner ? { owner: spec.owner } : {}),
       ...(spec.host ? { host: spec.host } : {}),
       state: "up",
-      created: this.#created,
+      created: this.created,
     }
     this.#reserveMac(endpoint)
     this.#reserveName(endpoint, network)
@@ -315,13 +313,13 @@ export class EndpointCreation {
 
   #checkTunnel({ networkId, nodeId }: EndpointSpec): void {
     const { network } = this.#allocationFor(networkId)
-    if (network.secure) checkMayJoinNetwork(versionedNodeInCluster(this.#store, nodeId).node, network)
+    if (network.secure) checkMayJoinNetwork(versionedNodeInCluster(this.store, nodeId).node, network)
   }
 
   /** Adds a comparison of the node's record, so that a node that leaves at the same moment gets no endpoint. */
   #compareNode(nodeId: string): void {
     if (this.#nodes.has(nodeId)) return
-    const { unchanged } = versionedNodeInCluster(this.#store, nodeId)
+    const { unchanged } = versionedNodeInCluster(this.store, nodeId)
     this.#nodes.add(nodeId)
     this.#compare.push(unchanged)
   }
@@ -356,7 +354,7 @@ export class EndpointCreation {
       reservation.record.nodeId !== endpoint.nodeId ||
       others.some((other) => foldName(other.name) === foldName(name))
     ) {
-      throw nameTaken(name, this.#store, reservation.record.nodeId, takeoverHint(this.#store, others, network.id))
+      throw nameTaken(name, this.store, reservation.record.nodeId, takeoverHint(this.store, others, network.id))
     }
     if (others.length >= NETWORKS_PER_WORKLOAD_MAX) throw tooManyNetworks(workload)
     reservation.record.endpointIds.push(endpoint.id)
@@ -371,9 +369,9 @@ export class EndpointCreation {
     const { id, nodeId, tenant } = endpoint
     const ports = hostPortsOf(endpoint)
     if (ports.length === 0) return
-    checkFreeOnNode(this.#store, ports, nodeId)
+    checkFreeOnNode(this.store, ports, nodeId)
     const prefix = keys.portsPrefix(nodeId)
-    const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.#store, prefix)]
+    const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.store, prefix)]
       .filter(({ key }) => !this.#written.has(key))
       .map((entry) => ({
         mapping: decode<PortMapping>(entry),
@@ -402,16 +400,16 @@ export class EndpointCreation {
   }
 
   #endpointOf(created: EndpointRecord[], id: string): EndpointRecord {
-    return created.find((endpoint) => endpoint.id === id) ?? endpointRecord(this.#store, id)
+    return created.find((endpoint) => endpoint.id === id) ?? endpointRecord(this.store, id)
   }
 
   #ownerOfPort(endpointId: string, tenant: string | undefined): string {
-    const owner = readRecord(this.#store, "endpoints", endpointId)
+    const owner = readRecord(this.store, "endpoints", endpointId)
     return owner && owner.tenant !== tenant ? "a workload of another tenant" : this.#nameOf(endpointId)
   }
 
   #nameOf(endpointId: string): string {
-    return readRecord(this.#store, "endpoints", endpointId)?.name ?? "another endpoint of the same call"
+    return readRecord(this.store, "endpoints", endpointId)?.name ?? "another endpoint of the same call"
   }
 }
 

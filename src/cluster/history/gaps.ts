@@ -59,15 +59,12 @@ export function needsSentinel(operation: Operation): boolean {
 }
 
 export class GapDetector {
-  readonly #context: Pick<ClusterContext, "store" | "clock">
   /**
    * The last time at which this server saw a change of a record that has a history. No gap ends later than this time.
    */
   #seen: { revision: number; recoveryEpoch: number; time: string } | null = null
 
-  constructor(context: Pick<ClusterContext, "store" | "clock">) {
-    this.#context = context
-  }
+  constructor(private readonly context: Pick<ClusterContext, "store" | "clock">) {}
 
   /** Notes when records with a history change. Call it with each batch of changes to the cluster state. */
   apply({ snapshot, changes }: ChangeBatch): void {
@@ -75,7 +72,7 @@ export class GapDetector {
   }
 
   sentinel(): Sentinel {
-    const { store } = this.#context
+    const { store } = this.context
     const { recoveryEpoch } = clusterRecord(store)
     const { value, unchanged } = readVersioned<StoredSentinel>(store, SENTINEL_KEY)
     const sentinel = value ?? { writes: 0, recoveryEpoch, gaps: 0, gapUntil: null }
@@ -90,7 +87,7 @@ export class GapDetector {
   }
 
   #see(): string {
-    const { store, clock } = this.#context
+    const { store, clock } = this.context
     const { recoveryEpoch } = clusterRecord(store)
     this.#seen = { revision: store.revision, recoveryEpoch, time: timestamp(clock) }
     return this.#seen.time
@@ -101,7 +98,7 @@ export class GapDetector {
    * empty folder, so for such a folder the revision of its count key is used.
    */
   #lastWrite(): number {
-    const { store } = this.#context
+    const { store } = this.context
     let last = Math.max(...COUNT_KEYS.map((key) => store.get(key)?.modRevision ?? 0))
     for (const { prefix } of PREFIXES) {
       const changed = store.lastChange(prefix)

@@ -44,9 +44,6 @@ interface TenantOperations {
 type RecorderContext = Omit<ClusterContext, "transactions">
 
 export class HistoryRecorder {
-  readonly #context: RecorderContext
-  readonly #gaps: GapDetector
-  readonly #writer: Pick<Store, "transact">
   /**
    * Serialises the commits that write the sentinel, the key that shows that the history is complete. The transactions'
    * locks bound the number of waiting commits.
@@ -58,31 +55,31 @@ export class HistoryRecorder {
    */
   readonly #verified = new Set<string>()
 
-  constructor(context: RecorderContext, gaps: GapDetector, writer: Pick<Store, "transact"> = context.store) {
-    this.#writer = writer
-    this.#context = context
-    this.#gaps = gaps
-  }
+  constructor(
+    private readonly context: RecorderContext,
+    private readonly gaps: GapDetector,
+    private readonly writer: Pick<Store, "transact"> = context.store,
+  ) {}
 
   /**
    * Commits a transaction like `Store.transact`, together with its history. If the store has no room for the history,
    * the change is made anyway and leaves a gap.
    */
   commit(transaction: Transaction, call?: ChangingCall): Promise<TransactionResult> {
-    if (!transaction.operations.some(needsSentinel)) return this.#writer.transact(transaction)
+    if (!transaction.operations.some(needsSentinel)) return this.writer.transact(transaction)
     const recorded = call ?? { command: "change", author: null, changes: new Map() }
     return this.#turns.run("sentinel", () => this.#commitInTurn(transaction, recorded))
   }
 
   async #commitInTurn(transaction: Transaction, call: ChangingCall): Promise<TransactionResult> {
-    const { store, log } = this.#context
+    const { store, log } = this.context
     await this.#enterTerm()
-    const sentinel = this.#gaps.sentinel()
+    const sentinel = this.gaps.sentinel()
     const tenants: TenantOperations[] = []
     for (const [tenant, changed] of await changedObjects(store, transaction.operations))
       tenants.push(await this.#operationsFor(tenant, changed, sentinel, call))
     const tryWith = (history: Operation[]) =>
-      this.#writer
+      this.writer
         .transact({
           compare: [...(transaction.compare ?? []), sentinel.compare],
           operations: [...transaction.operations, sentinel.operation, ...history],
@@ -92,7 +89,7 @@ export class HistoryRecorder {
     const result =
       whole ??
       (await tryWith(tenants.flatMap(({ unrecorded }) => unrecorded))) ??
-      (await this.#writer.transact(transaction))
+      (await this.writer.transact(transaction))
     for (const { tenant, recorded, first } of result.succeeded ? tenants : []) {
       if (!whole || !recorded) {
         log.warn("no room for the history of a change", { tenant, command: call.command })
@@ -109,7 +106,7 @@ export class HistoryRecorder {
    * without a history has logged. Marking the history as complete would then hide the gap that those changes left.
    */
   async #enterTerm(): Promise<void> {
-    const { store, replication } = this.#context
+    const { store, replication } = this.context
     const { term } = replication.status()
     if (term === this.#term) return
     await store.barrier()
@@ -123,7 +120,7 @@ export class HistoryRecorder {
     sentinel: Sentinel,
     { command, author, changes }: ChangingCall,
   ): Promise<TenantOperations> {
-    const { store, clock, clusterState } = this.#context
+    const { store, clock, clusterState } = this.context
     const time = timestamp(clock)
     const created = tenantCreated(store, tenant) ?? time
     const stored = storedHead(store, tenant)

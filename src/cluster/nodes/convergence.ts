@@ -19,7 +19,6 @@ interface Waiter {
 }
 
 export class ConvergenceTracker {
-  readonly #clock: Clock
   readonly #alive = new Set<string>()
   readonly #reported = new Map<string, number>()
   readonly #endpoints = new Map<string, { networkId: string; nodeId: string }>()
@@ -28,9 +27,7 @@ export class ConvergenceTracker {
   readonly #waitersFor = new Map<string, Set<Waiter>>()
   #waiting = 0
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   apply(batch: ChangeBatch): void {
     if (batch.snapshot) {
@@ -69,7 +66,7 @@ export class ConvergenceTracker {
     if (waiter.missing.size === 0) return Promise.resolve([])
     if (this.#waiting >= DECISION_QUEUE_MAX_CALLS) return Promise.reject(tooManyWaiting())
     return new Promise((resolve) => {
-      const cancel = this.#clock.after(timeoutMs, () => waiter.settle())
+      const cancel = this.clock.after(timeoutMs, () => waiter.settle())
       waiter.settle = () => {
         cancel()
         this.#waiting--

@@ -15,28 +15,25 @@ const UNGROUPED_NODES_MAX = 200
 const HEARTBEAT_GROUP_MS = 20
 
 export class Heartbeats {
-  readonly #context: ClusterContext
   #group: Promise<void> | null = null
   /** Callbacks that are called with the node id of each heartbeat. */
   readonly #listeners = new Set<(nodeId: string) => void>()
 
-  constructor(context: ClusterContext) {
-    this.#context = context
-  }
+  constructor(private readonly context: ClusterContext) {}
 
   /**
    * Renews the node's lease for NODE_LEASE_TTL_MS, or grants a new one where it had expired.
    * Errors: node_not_found, not_member.
    */
   async receive(nodeId: string): Promise<void> {
-    const { store } = this.#context
+    const { store } = this.context
     nodeInCluster(store, nodeId)
     for (const listener of this.#listeners) listener(nodeId)
     if (nodeRecords(store).size > UNGROUPED_NODES_MAX) await this.#nextGroup()
     const lease = keys.nodeLease(nodeId)
     const isAlive = store.get(keys.aliveKey(nodeId))?.lease === lease
     const isRenewed = isAlive && (await store.renewLease(lease).then(() => true, ignoreUnknownLease))
-    if (!isRenewed) await markAlive(this.#context, nodeId, lease)
+    if (!isRenewed) await markAlive(this.context, nodeId, lease)
   }
 
   /**
@@ -45,7 +42,7 @@ export class Heartbeats {
    */
   async renew(nodeIds: readonly string[]): Promise<string[]> {
     for (const listener of this.#listeners) for (const nodeId of nodeIds) listener(nodeId)
-    const unknown = new Set(await this.#context.store.renewLeases(nodeIds.map(keys.nodeLease)))
+    const unknown = new Set(await this.context.store.renewLeases(nodeIds.map(keys.nodeLease)))
     return unknown.size === 0 ? [] : nodeIds.filter((id) => unknown.has(keys.nodeLease(id)))
   }
 
@@ -57,14 +54,14 @@ export class Heartbeats {
       if (silent.delete(nodeId) && silent.size === 0) resolve()
     }
     this.#listeners.add(listener)
-    if (silent.size > 0) await waitAtMost(this.#context.clock, timeoutMs, allHeard)
+    if (silent.size > 0) await waitAtMost(this.context.clock, timeoutMs, allHeard)
     this.#listeners.delete(listener)
     return silent
   }
 
   #nextGroup(): Promise<void> {
     this.#group ??= new Promise((resolve) => {
-      this.#context.clock.after(HEARTBEAT_GROUP_MS, () => {
+      this.context.clock.after(HEARTBEAT_GROUP_MS, () => {
         this.#group = null
         resolve()
       })

@@ -58,14 +58,11 @@ interface Known {
 }
 
 export class NodeInstances {
-  readonly #clock: Clock
   readonly #known = new Map<string, Known>()
   /** Callbacks by node id, which are called when an instance of that node is accepted or sends a heartbeat. */
   readonly #waiters = new Map<string, Set<(hasWaited: boolean) => void>>()
   #term = 0
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   /**
    * Resolves when the instance may act as the node: at once, or after INSTANCE_WAIT_MS if another instance may be
@@ -99,7 +96,7 @@ export class NodeInstances {
     const known = this.#known.get(announcement.nodeId)
     if (known?.current.instance === announcement.instance) return known
     if (known?.replaced === announcement.instance) return { isContested: true }
-    if (known === undefined || this.#clock.monotonic() - known.lastHeartbeatAt >= NODE_LEASE_TTL_MS)
+    if (known === undefined || this.clock.monotonic() - known.lastHeartbeatAt >= NODE_LEASE_TTL_MS)
       return !record.isAlive || announcement.address === record.address ? {} : null
     return !known.isContested && isSameMachine(known.current, announcement)
       ? { replaced: known.current.instance }
@@ -108,7 +105,7 @@ export class NodeInstances {
 
   #accept(current: Announcement, state: Partial<Known> = {}, hasWaited = false): void {
     const { replaced = null, isContested = false } = state
-    this.#known.set(current.nodeId, { current, lastHeartbeatAt: this.#clock.monotonic(), replaced, isContested })
+    this.#known.set(current.nodeId, { current, lastHeartbeatAt: this.clock.monotonic(), replaced, isContested })
     for (const notify of [...(this.#waiters.get(current.nodeId) ?? [])]) notify(hasWaited)
   }
 
@@ -130,7 +127,7 @@ export class NodeInstances {
         // that it is alive.
         timer.set(INSTANCE_WAIT_MS)
       }
-      const timer = new Timer(this.#clock, () => finish(null))
+      const timer = new Timer(this.clock, () => finish(null))
       timer.set(INSTANCE_WAIT_MS)
       addToGroup(this.#waiters, nodeId, notify)
     })

@@ -19,8 +19,6 @@ const SERVER_SILENT_MS = 5_000
 const FEW_CLIENTS_SHARE = 0.1
 
 export class LeaseGrace {
-  readonly #context: ClusterContext
-  readonly #size: ClusterSize
   /** The server that passed on each node's last heartbeat, by node id. */
   readonly #serverOf = new Map<string, string>()
   /**
@@ -31,9 +29,10 @@ export class LeaseGrace {
   readonly #unlisten: () => void
   #isLeader = false
 
-  constructor(context: ClusterContext, size: ClusterSize) {
-    this.#context = context
-    this.#size = size
+  constructor(
+    private readonly context: ClusterContext,
+    private readonly size: ClusterSize,
+  ) {
     this.#unlisten = context.replication.onChange(() => this.#roleChanged())
     this.#roleChanged()
   }
@@ -44,7 +43,7 @@ export class LeaseGrace {
     for (const nodeId of nodeIds) this.#serverOf.set(nodeId, serverId)
     const silence = this.#silences.getOrInsertComputed(
       serverId,
-      () => new Timer(this.#context.clock, () => this.#serverLost(serverId)),
+      () => new Timer(this.context.clock, () => this.#serverLost(serverId)),
     )
     silence.set(SERVER_SILENT_MS)
   }
@@ -61,26 +60,26 @@ export class LeaseGrace {
   }
 
   #roleChanged(): void {
-    const isLeader = this.#context.replication.status().role === "leader"
+    const isLeader = this.context.replication.status().role === "leader"
     if (isLeader === this.#isLeader) return
     this.#isLeader = isLeader
     this.#clear()
     if (!isLeader) return
     // The cluster state is read before `isBig`, because a server that has just started has not loaded its nodes yet.
-    const { nodes } = this.#context.clusterState()
-    if (this.#size.isBig) this.#extend([...nodes.keys()])
+    const { nodes } = this.context.clusterState()
+    if (this.size.isBig) this.#extend([...nodes.keys()])
   }
 
   #serverLost(serverId: string): void {
     this.#silences.delete(serverId)
     const clients = [...this.#serverOf.keys()].filter((id) => this.#serverOf.get(id) === serverId)
     for (const id of clients) this.#serverOf.delete(id)
-    if (this.#size.isBig && clients.length > FEW_CLIENTS_SHARE * this.#size.bigAboveClients) this.#extend(clients)
+    if (this.size.isBig && clients.length > FEW_CLIENTS_SHARE * this.size.bigAboveClients) this.#extend(clients)
   }
 
   #extend(nodeIds: readonly string[]): void {
-    this.#context.store.extendLeases(nodeIds.map(nodeLease), LEASE_GRACE_MS)
-    this.#context.log.info("leases of nodes extended", { count: nodeIds.length, ms: LEASE_GRACE_MS })
+    this.context.store.extendLeases(nodeIds.map(nodeLease), LEASE_GRACE_MS)
+    this.context.log.info("leases of nodes extended", { count: nodeIds.length, ms: LEASE_GRACE_MS })
   }
 
   #clear(): void {

@@ -22,7 +22,6 @@ export interface SessionInvalidatorOptions {
 }
 
 export class SessionInvalidator {
-  readonly #options: SessionInvalidatorOptions
   /** The nodes' names by id. Consul sessions refer to their node by name, and a removed node has no record any more. */
   readonly #names = new Map<string, string>()
   readonly #alive = new Set<string>()
@@ -30,8 +29,7 @@ export class SessionInvalidator {
   #isLeader = false
   #cancelRetry = () => {}
 
-  constructor(options: SessionInvalidatorOptions) {
-    this.#options = options
+  constructor(private readonly options: SessionInvalidatorOptions) {
     this.#unsubscribe = options.replication.onChange(() => this.#roleChanged())
     this.#roleChanged()
   }
@@ -67,7 +65,7 @@ export class SessionInvalidator {
   }
 
   async #networkRemoved(networkId: string): Promise<void> {
-    const { store, log } = this.#options
+    const { store, log } = this.options
     try {
       await Promise.all(store.sessionsWithPrefix(sessionIdPrefix(networkId)).map(({ id }) => store.destroySession(id)))
     } catch (error) {
@@ -76,7 +74,7 @@ export class SessionInvalidator {
   }
 
   #roleChanged(): void {
-    const isLeader = this.#options.replication.status().role === "leader"
+    const isLeader = this.options.replication.status().role === "leader"
     const becameLeader = isLeader && !this.#isLeader
     this.#isLeader = isLeader
     if (becameLeader) this.#invalidateAbsent()
@@ -84,7 +82,7 @@ export class SessionInvalidator {
 
   /** Waits for everything that was committed before, then invalidates the sessions of all nodes that are not alive. */
   #invalidateAbsent(): void {
-    const { store, clock, log } = this.#options
+    const { store, clock, log } = this.options
     this.#cancelRetry()
     store.barrier().then(
       () => {
@@ -100,7 +98,7 @@ export class SessionInvalidator {
 
   /** Returns the names of nodes that have sessions but are not alive, or are no longer in the cluster. */
   #absentSessionNodes(): string[] {
-    const { store } = this.#options
+    const { store } = this.options
     return [...new Set(store.sessions().map(({ node }) => node))].filter((name) => {
       const node = recordByIndex(store, "nodes", nodeNameKey(name))
       return node?.state !== "member" || !store.get(aliveKey(node.id))
@@ -108,8 +106,8 @@ export class SessionInvalidator {
   }
 
   #invalidate(name: string): void {
-    this.#options.store.invalidateNode(name).catch((error) => {
-      this.#options.log.warn("cannot invalidate the sessions of a node", { node: name, why: asOvlError(error).message })
+    this.options.store.invalidateNode(name).catch((error) => {
+      this.options.log.warn("cannot invalidate the sessions of a node", { node: name, why: asOvlError(error).message })
     })
   }
 }

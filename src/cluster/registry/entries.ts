@@ -44,13 +44,11 @@ export class Entries implements EntriesReader {
   readonly instances = new Map<string, ServiceDefinition | null>()
   readonly checks = new Map<string, CheckSpec | null>()
   readonly counts: Counts
-  readonly #base: EntriesReader | undefined
   /** The IDs in `checks`, by their `ServiceID`. */
   readonly #checkIds = new Map<string, Set<string>>()
   #chars = 0
 
-  constructor(base?: EntriesReader) {
-    this.#base = base
+  constructor(private readonly base?: EntriesReader) {
     this.counts = { instances: 0, checks: 0, ...base?.counts }
   }
 
@@ -67,15 +65,15 @@ export class Entries implements EntriesReader {
   }
 
   instance(id: string): ServiceDefinition | undefined {
-    return this.instances.has(id) ? (this.instances.get(id) ?? undefined) : this.#base?.instance(id)
+    return this.instances.has(id) ? (this.instances.get(id) ?? undefined) : this.base?.instance(id)
   }
 
   check(id: string): CheckSpec | undefined {
-    return this.checks.has(id) ? (this.checks.get(id) ?? undefined) : this.#base?.check(id)
+    return this.checks.has(id) ? (this.checks.get(id) ?? undefined) : this.base?.check(id)
   }
 
   checkIdsOf(serviceId: string): string[] {
-    const unchanged = this.#base?.checkIdsOf(serviceId).filter((id) => !this.checks.has(id)) ?? []
+    const unchanged = this.base?.checkIdsOf(serviceId).filter((id) => !this.checks.has(id)) ?? []
     return [...unchanged, ...(this.#checkIds.get(serviceId) ?? [])]
   }
 
@@ -154,8 +152,8 @@ export class Entries implements EntriesReader {
   }
 
   #set<T>(map: Map<string, T | null>, id: string, value: T | null): void {
-    if (this.#base) this.#chars += JSON.stringify(value).length
-    if (value || this.#base) map.set(id, value)
+    if (this.base) this.#chars += JSON.stringify(value).length
+    if (value || this.base) map.set(id, value)
     else map.delete(id)
   }
 }

@@ -43,29 +43,26 @@ export type IncomingStream = NodeRequest & {
 
 /** A node's side of the requests between nodes. Its methods reject with the errors of the underlying cluster calls. */
 export class RequestAdapter {
-  readonly #calls: RequestCalls
-  readonly #nodeId: string
-
-  constructor(calls: RequestCalls, nodeId: string) {
-    this.#calls = calls
-    this.#nodeId = nodeId
-  }
+  constructor(
+    private readonly calls: RequestCalls,
+    private readonly nodeId: string,
+  ) {}
 
   /** Sends a request to the nodes. Returns the outcomes that arrived within `timeoutMs`, by node id. */
   async call(nodeIds: string[], request: NodeRequest, timeoutMs: number): Promise<Map<string, Outcome>> {
     const { requester, round, name, params, share } = request
     const header = { asker: requester, round, timeoutMs, ...(share && { share }) }
     if (name === "probe") {
-      const { reports } = await this.#calls.probeRound({ ...header, others: nodeIds })
+      const { reports } = await this.calls.probeRound({ ...header, others: nodeIds })
       return new Map(reports.map(({ nodeId, small, full }) => [nodeId, { answer: { small, full }, failure: null }]))
     }
     if (name === "ping") {
       const byNode = params as RequestParams<"ping">
       const tasks = nodeIds.flatMap((nodeId) => (byNode[nodeId] ?? []).map((task) => ({ nodeId, ...task })))
-      const { reports } = await this.#calls.pingRound({ ...header, tasks })
+      const { reports } = await this.calls.pingRound({ ...header, tasks })
       return new Map(reports.map(({ nodeId, results }) => [nodeId, { answer: results, failure: null }]))
     }
-    const { reports } = await this.#calls.queryRound({ ...header, name, params, nodeIds })
+    const { reports } = await this.calls.queryRound({ ...header, name, params, nodeIds })
     return new Map(reports.map((report) => [report.nodeId, report]))
   }
 
@@ -77,12 +74,12 @@ export class RequestAdapter {
     share?: string,
   ): Promise<void> {
     const parts = nodeIds.map((nodeId) => ({ nodeId, part: params[nodeId]! }))
-    return this.#calls.openCapture({ asker: this.#nodeId, round, parts, ...(share && { share }) })
+    return this.calls.openCapture({ asker: this.nodeId, round, parts, ...(share && { share }) })
   }
 
   /** Returns the next chunks of a stream, after waiting a moment for them. If `last` is set, ends the stream. */
   async readStream(round: string, last: boolean): Promise<StreamChunk[]> {
-    return (await this.#calls.readCapture({ asker: this.#nodeId, round, waitMs: STREAM_READ_WAIT_MS / 4, last })).chunks
+    return (await this.calls.readCapture({ asker: this.nodeId, round, waitMs: STREAM_READ_WAIT_MS / 4, last })).chunks
   }
 
   /**
@@ -90,7 +87,7 @@ export class RequestAdapter {
    * means that the leader has no room for more polls.
    */
   async awaitRequests(): Promise<{ pending: PendingRequests; again: boolean; isFull: boolean }> {
-    const { orders, again, isFull } = await this.#calls.awaitOrders({ nodeId: this.#nodeId, waitMs: REQUESTS_WAIT_MS })
+    const { orders, again, isFull } = await this.calls.awaitOrders({ nodeId: this.nodeId, waitMs: REQUESTS_WAIT_MS })
     return { pending: orders, again, isFull: isFull ?? false }
   }
 
@@ -99,8 +96,8 @@ export class RequestAdapter {
    * for a failure, so the node sends no report if one fails.
    */
   decode({ probes, pings, queries, captures }: PendingRequests): { calls: IncomingCall[]; streams: IncomingStream[] } {
-    const calls = this.#calls
-    const nodeId = this.#nodeId
+    const calls = this.calls
+    const nodeId = this.nodeId
     const decodedProbes = probes.map(({ asker, round }): IncomingCall => {
       const reply = async ({ answer, failure }: Outcome) => {
         if (failure === null) await calls.reportProbe({ nodeId, asker, round, ...(answer as RequestAnswer<"probe">) })

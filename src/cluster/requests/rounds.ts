@@ -67,14 +67,13 @@ interface Round<Request, Report> {
  * when all of them have reported or its time is up.
  */
 export class Rounds<Request, Report extends { nodeId: string; round: string }> {
-  readonly #clock: Clock
-  readonly #limits: RoundLimits
   readonly #rounds = new Map<string, Round<Request, Report>>()
   readonly #shares: Shares
 
-  constructor(clock: Clock, limits: RoundLimits) {
-    this.#clock = clock
-    this.#limits = limits
+  constructor(
+    private readonly clock: Clock,
+    private readonly limits: RoundLimits,
+  ) {
     this.#shares = new Shares(limits.roundsMax)
   }
 
@@ -87,11 +86,11 @@ export class Rounds<Request, Report extends { nodeId: string; round: string }> {
     requests: ReadonlyMap<string, Request>,
     timeoutMs: number,
   ): Promise<Report[]> {
-    if (this.#rounds.has(round) || this.#isFull(requester, share)) throw this.#limits.busy()
+    if (this.#rounds.has(round) || this.#isFull(requester, share)) throw this.limits.busy()
     if (requests.size === 0) return Promise.resolve([])
     return new Promise((resolve) => {
       const reports: Report[] = []
-      const cancel = this.#clock.after(timeoutMs, () => finish())
+      const cancel = this.clock.after(timeoutMs, () => finish())
       const release = this.#shares.take(share)
       const finish = () => {
         cancel()
@@ -105,14 +104,14 @@ export class Rounds<Request, Report extends { nodeId: string; round: string }> {
 
   #isFull(requester: string, share: string): boolean {
     const own = [...this.#rounds.values()].filter((round) => round.requester === requester && round.share === share)
-    return !this.#shares.admits(share) || own.length >= this.#limits.perRequesterMax
+    return !this.#shares.admits(share) || own.length >= this.limits.perRequesterMax
   }
 
   pendingFor(nodeId: string): Request[] {
     if (this.#rounds.size === 0) return []
     const open = this.#rounds.values().filter(({ pending }) => pending.has(nodeId))
     return [...Map.groupBy(open, ({ share }) => share).values()].flatMap((rounds) =>
-      rounds.slice(0, this.#limits.perResponseMax).map(({ pending }) => pending.get(nodeId)!),
+      rounds.slice(0, this.limits.perResponseMax).map(({ pending }) => pending.get(nodeId)!),
     )
   }
 
@@ -137,15 +136,12 @@ export const REQUEST_WAITERS_MAX = 2_048
 
 /** Long polls of nodes for requests, so that a ping, trace or capture starts on all nodes at once. */
 export class RequestWaiters {
-  readonly #clock: Clock
   /** Callbacks that end a wait, by node id. */
   readonly #waiting = new Map<string, (again: boolean) => void>()
   /** The nodes that got a request between two of their long polls. */
   readonly #missed = new Set<string>()
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   get isFull(): boolean {
     return this.#waiting.size >= REQUEST_WAITERS_MAX
@@ -165,7 +161,7 @@ export class RequestWaiters {
         this.#waiting.delete(nodeId)
         resolve(again)
       }
-      const cancel = this.#clock.after(waitMs, () => end(true))
+      const cancel = this.clock.after(waitMs, () => end(true))
       this.#waiting.set(nodeId, end)
     })
   }

@@ -40,13 +40,10 @@ interface Reading {
 }
 
 export class StreamBroker<Request> {
-  readonly #clock: Clock
   readonly #captures = new Map<string, BrokeredCapture<Request>>()
   readonly #shares = new Shares(BROKERED_CAPTURES_MAX)
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   /** Registers a capture, with the request for each of its nodes. Errors: `capture_busy` (unavailable). */
   open({ asker: requester, round, share = ADMINISTRATORS }: RoundHeader, requests: ReadonlyMap<string, Request>): void {
@@ -67,7 +64,7 @@ export class StreamBroker<Request> {
       return { chunks: [] }
     }
     capture.cancelExpiry()
-    if (capture.chunks.length === 0) await waitAtMost(this.#clock, waitMs, capture.changed.promise)
+    if (capture.chunks.length === 0) await waitAtMost(this.clock, waitMs, capture.changed.promise)
     const { chunks } = capture
     capture.chunks = []
     capture.characters = 0
@@ -85,7 +82,7 @@ export class StreamBroker<Request> {
     if (!capture?.nodeIds.has(nodeId)) return { wanted: false, taken: false }
     capture.pending.delete(nodeId)
     if (capture.characters + data.length > WAITING_MAX_CHARACTERS)
-      await waitAtMost(this.#clock, SPACE_WAIT_MS, capture.changed.promise)
+      await waitAtMost(this.clock, SPACE_WAIT_MS, capture.changed.promise)
     const taken = capture.characters + data.length <= WAITING_MAX_CHARACTERS
     if (taken && (data !== "" || ended)) {
       capture.chunks.push({ nodeId, data, ended })
@@ -114,7 +111,7 @@ export class StreamBroker<Request> {
 
   #expectReader(round: string): void {
     const capture = this.#captures.get(round)
-    if (capture) capture.cancelExpiry = this.#clock.after(READER_LOST_MS, () => this.#end(round))
+    if (capture) capture.cancelExpiry = this.clock.after(READER_LOST_MS, () => this.#end(round))
   }
 }
 

@@ -24,15 +24,13 @@ const encoded = new WeakMap<ChangeBatch, Uint8Array[]>()
  * subscriber decodes a part meanwhile, and the server answers other calls.
  */
 export class BatchSender {
-  readonly #clock: Clock
-  readonly #send: (message: Uint8Array) => void
   /** The batches that wait to be sent. The queue is empty except while a large batch is being sent. */
   readonly #queue: { batch: ChangeBatch; partsSent: number; onSent: () => void }[] = []
 
-  constructor(clock: Clock, send: (message: Uint8Array) => void) {
-    this.#clock = clock
-    this.#send = send
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly send: (message: Uint8Array) => void,
+  ) {}
 
   push(batch: ChangeBatch, onSent: () => void): void {
     if (this.#queue.push({ batch, partsSent: 0, onSent }) === 1) this.#sendSome()
@@ -50,8 +48,8 @@ export class BatchSender {
       const isLast = isLastPart(batch, index)
       // The timer for the batch's next message is set before this message is encoded, so that the timer's minimum delay
       // passes during the encoding.
-      if (!isLast) this.#clock.after(0, () => this.#sendSome())
-      this.#send(encodedPart(batch, index))
+      if (!isLast) this.clock.after(0, () => this.#sendSome())
+      this.send(encodedPart(batch, index))
       if (!isLast) return
       this.#queue.shift()
       onSent()

@@ -20,28 +20,26 @@ interface Group {
 }
 
 export class HeartbeatGroups {
-  readonly #clock: Clock
-  readonly #leader: LeaderCalls
   #open: Group | null = null
 
-  constructor(clock: Clock, leader: LeaderCalls) {
-    this.#clock = clock
-    this.#leader = leader
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly leader: LeaderCalls,
+  ) {}
 
   /** Handles a heartbeat like `announceNode`, but sends it to the leader in a group with other heartbeats. */
   async announce(announcement: Announcement): Promise<Answer<"announceNode">> {
     this.#open ??= this.#newGroup()
     const { announcements, declined } = this.#open
     if (announcements.push(announcement) === HEARTBEATS_PER_CALL_MAX) this.#open = null
-    if ((await declined).has(announcement.nodeId)) return this.#leader.one(announcement)
+    if ((await declined).has(announcement.nodeId)) return this.leader.one(announcement)
     return { probes: [], pings: [], captures: [], queries: [] }
   }
 
   #newGroup(): Group {
     const announcements: Announcement[] = []
     const declined = new Promise<Set<string>>((resolve) => {
-      this.#clock.after(HEARTBEAT_COLLECT_MS, () => {
+      this.clock.after(HEARTBEAT_COLLECT_MS, () => {
         if (this.#open?.announcements === announcements) this.#open = null
         resolve(this.#send(announcements))
       })
@@ -50,6 +48,6 @@ export class HeartbeatGroups {
   }
 
   async #send(announcements: Announcement[]): Promise<Set<string>> {
-    return new Set((await this.#leader.many(announcements)).declined)
+    return new Set((await this.leader.many(announcements)).declined)
   }
 }

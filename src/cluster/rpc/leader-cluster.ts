@@ -131,22 +131,20 @@ function revisionOf(answer: unknown): number {
  * leader receives all of them.
  */
 class ReportForwarder {
-  readonly #options: LeaderClusterOptions
   readonly #unsent = new Map<string, number>()
   readonly #unlisten: () => void
   #leader: string | null
   #sending = false
   readonly #timer: Timer
 
-  constructor(options: LeaderClusterOptions) {
-    this.#options = options
+  constructor(private readonly options: LeaderClusterOptions) {
     this.#timer = new Timer(options.clock, () => this.#send())
     this.#leader = options.replication.status().leader
     this.#unlisten = options.replication.onChange(() => this.#leaderChanged())
   }
 
   report({ nodeId, revision }: Params<"reportProgrammed">): void {
-    const { local } = this.#options
+    const { local } = this.options
     local.reportProgrammed({ nodeId, revision })
     if (local.isLeader()) return
     this.#unsent.set(nodeId, Math.max(revision, this.#unsent.get(nodeId) ?? 0))
@@ -159,14 +157,14 @@ class ReportForwarder {
   }
 
   #leaderChanged(): void {
-    const { leader, self } = this.#options.replication.status()
+    const { leader, self } = this.options.replication.status()
     if (leader === null || leader === this.#leader) return
     this.#leader = leader
     this.#unsent.clear()
     // A call to the previous leader may still be open; its result no longer matters.
     this.#sending = false
     if (leader === self) return
-    for (const [nodeId, revision] of this.#options.local.programmedRevisions()) this.#unsent.set(nodeId, revision)
+    for (const [nodeId, revision] of this.options.local.programmedRevisions()) this.#unsent.set(nodeId, revision)
     this.#schedule(0)
   }
 
@@ -178,7 +176,7 @@ class ReportForwarder {
     this.#sending = true
     const leader = this.#leader
     const reports = [...this.#unsent].slice(0, REPORTS_PER_CALL_MAX)
-    const connected = this.#options.leader.connection()
+    const connected = this.options.leader.connection()
     // Whatever the error is, the reports are sent again.
     const isSent = await connected
       .then((connection) => callServer(connection, "reportsProgrammed", { reports }))

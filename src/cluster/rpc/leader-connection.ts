@@ -23,20 +23,18 @@ export interface LeaderLinkOptions {
 }
 
 export class LeaderConnection implements LeaderLink {
-  readonly #options: LeaderLinkOptions
   readonly #unlisten: () => void
   #open: { nodeId: string; connection: PeerConnection } | null = null
   #opening: { nodeId: string; result: Promise<PeerConnection> } | null = null
   #closed = false
 
-  constructor(options: LeaderLinkOptions) {
-    this.#options = options
+  constructor(private readonly options: LeaderLinkOptions) {
     this.#unlisten = options.replication.onChange(() => this.#leaderMayHaveChanged())
     this.#leaderMayHaveChanged()
   }
 
   connection(): Promise<PeerConnection> {
-    const { leader, self } = this.#options.replication.status()
+    const { leader, self } = this.options.replication.status()
     if (this.#closed || leader === null || leader === self) return Promise.reject(noLeader("reach the leader"))
     if (this.#open?.nodeId === leader) return Promise.resolve(this.#open.connection)
     if (this.#opening?.nodeId !== leader) this.#opening = { nodeId: leader, result: this.#connect(leader) }
@@ -52,24 +50,24 @@ export class LeaderConnection implements LeaderLink {
 
   /** Connects to a new leader at once, so that the first call does not have to wait. */
   #leaderMayHaveChanged(): void {
-    const { leader, self } = this.#options.replication.status()
+    const { leader, self } = this.options.replication.status()
     if (leader === null) return
     if (this.#open && this.#open.nodeId !== leader) this.#closeLater()
     if (leader === self || this.#open) return
     this.connection().catch((error) => {
-      this.#options.log.debug("cannot reach the leader yet", { why: asOvlError(error).message })
+      this.options.log.debug("cannot reach the leader yet", { why: asOvlError(error).message })
     })
   }
 
   #closeLater(): void {
     const previous = this.#open
     this.#open = null
-    if (previous) this.#options.clock.after(2 * LEADER_GRACE_MS, () => previous.connection.close())
+    if (previous) this.options.clock.after(2 * LEADER_GRACE_MS, () => previous.connection.close())
   }
 
   async #connect(nodeId: string): Promise<PeerConnection> {
     try {
-      const connection = await this.#options.connect(nodeId, { timeoutMs: LEADER_CONNECT_TIMEOUT_MS })
+      const connection = await this.options.connect(nodeId, { timeoutMs: LEADER_CONNECT_TIMEOUT_MS })
       return this.#adopt(nodeId, connection)
     } catch (thrown) {
       const error = asOvlError(thrown)
@@ -84,8 +82,8 @@ export class LeaderConnection implements LeaderLink {
       connection.close()
       throw unreachable(nodeId, "this server is stopping")
     }
-    if (this.#options.replication.status().leader !== nodeId) {
-      this.#options.clock.after(2 * LEADER_GRACE_MS, () => connection.close())
+    if (this.options.replication.status().leader !== nodeId) {
+      this.options.clock.after(2 * LEADER_GRACE_MS, () => connection.close())
       return connection
     }
     this.#open = { nodeId, connection }

@@ -38,7 +38,6 @@ export interface MembershipControllerOptions {
 
 /** Adds, promotes and removes Raft servers. It runs on every server, but acts only while that server is the leader. */
 export class MembershipController {
-  readonly #options: MembershipControllerOptions
   readonly #unlisten: () => void
   /** The monotonic time since which each learner has kept up without interruption, as observed by this leader. */
   readonly #keptUpSince = new Map<string, number>()
@@ -52,8 +51,7 @@ export class MembershipController {
   #failures = 0
   #loggedFailure = ""
 
-  constructor(options: MembershipControllerOptions) {
-    this.#options = options
+  constructor(private readonly options: MembershipControllerOptions) {
     // After a failure the next attempt waits for its pause, however often the status changes.
     this.#unlisten = options.replication.onChange(() => {
       if (this.#failures === 0) this.#runNextStep()
@@ -84,14 +82,14 @@ export class MembershipController {
   }
 
   #next(): MemberStep | null {
-    const status = this.#options.replication.status()
+    const status = this.options.replication.status()
     if (status.role !== "leader" || status.failure !== null) {
       this.#keptUpSince.clear()
       return null
     }
-    const now = this.#options.clock.monotonic()
+    const now = this.options.clock.monotonic()
     this.#updateKeptUpSince(status, now)
-    return nextStep(status, serverRecords(this.#options.store), (id) => now - (this.#keptUpSince.get(id) ?? now))
+    return nextStep(status, serverRecords(this.options.store), (id) => now - (this.#keptUpSince.get(id) ?? now))
   }
 
   #updateKeptUpSince({ members }: ReplicationStatus, now: number): void {
@@ -105,7 +103,7 @@ export class MembershipController {
    * runs no timer, and watches the node records instead.
    */
   #waitForChange(): void {
-    const { store, replication } = this.#options
+    const { store, replication } = this.options
     const { members, failure } = replication.status()
     if (members.length > 1 || failure !== null) return this.#schedule(MEMBERS_CHECK_MS)
     const wake = () => {
@@ -117,7 +115,7 @@ export class MembershipController {
   }
 
   async #execute(step: MemberStep): Promise<void> {
-    const { replication, store, log } = this.#options
+    const { replication, store, log } = this.options
     const node = nodeName(store, step.nodeId)
     if (step.type === "add") {
       if (await this.#add(step.nodeId)) log.info("added a server as learner", { node })
@@ -137,7 +135,7 @@ export class MembershipController {
    * demotion instead.
    */
   async #add(nodeId: string): Promise<boolean> {
-    const { store, replication, demoteNode } = this.#options
+    const { store, replication, demoteNode } = this.options
     const node = readRecord(store, "nodes", nodeId)
     if (node?.demoting) return demoteNode({ id: nodeId }).then(() => false)
     try {
@@ -156,7 +154,7 @@ export class MembershipController {
    * record normally goes within a moment; if it does not, the removal was interrupted.
    */
   async #finishRemoval(nodeId: string): Promise<void> {
-    const { clock, removeNode } = this.#options
+    const { clock, removeNode } = this.options
     const now = clock.monotonic()
     const since = this.#leftRaftSince.getOrInsert(nodeId, now)
     if (now - since < MEMBER_CHANGE_WAIT_MS) {
@@ -172,7 +170,7 @@ export class MembershipController {
    * computed from the new record.
    */
   async #record(nodeId: string, voter: boolean): Promise<void> {
-    const { store } = this.#options
+    const { store } = this.options
     const key = recordKey("nodes", nodeId)
     const { value, unchanged } = readVersioned<NodeRecord>(store, key)
     if (value?.state !== "member") return
@@ -180,7 +178,7 @@ export class MembershipController {
   }
 
   #failed(step: MemberStep, error: OvlError): void {
-    const { log, store } = this.#options
+    const { log, store } = this.options
     const what = `${step.type} ${step.nodeId} ${error.code}`
     const pauseMs = Math.min(MEMBERS_CHECK_MS * 2 ** this.#failures, MEMBERS_RETRY_MAX_MS)
     this.#failures++
@@ -205,6 +203,6 @@ export class MembershipController {
 
   #schedule(afterMs: number): void {
     if (this.#closed) return
-    this.#cancel = this.#options.clock.after(afterMs, () => this.#runNextStep())
+    this.#cancel = this.options.clock.after(afterMs, () => this.#runNextStep())
   }
 }

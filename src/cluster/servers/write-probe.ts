@@ -6,15 +6,13 @@ import type { ClusterContext } from "../context.ts"
 const SHARED_MIN_MS = 500
 
 export class WriteProbe {
-  readonly #context: Pick<ClusterContext, "store" | "clock" | "etcd">
   /** The store's revision at the last request, and the time of that request on the monotonic clock. */
   #seen: { revision: number; at: number }
   /** The store is known to have taken a write at this time of the monotonic clock, or later. */
   #writtenAt = Number.NEGATIVE_INFINITY
   #writing: Promise<void> | null = null
 
-  constructor(context: Pick<ClusterContext, "store" | "clock" | "etcd">) {
-    this.#context = context
+  constructor(private readonly context: Pick<ClusterContext, "store" | "clock" | "etcd">) {
     this.#seen = { revision: context.store.revision, at: context.clock.monotonic() }
   }
 
@@ -23,7 +21,7 @@ export class WriteProbe {
    * like `Store.transact`.
    */
   async confirm(maxAgeMs: number): Promise<void> {
-    const { store, clock } = this.#context
+    const { store, clock } = this.context
     const now = clock.monotonic()
     if (store.revision > this.#seen.revision) this.#writtenAt = Math.max(this.#writtenAt, this.#seen.at)
     this.#seen = { revision: store.revision, at: now }
@@ -35,7 +33,7 @@ export class WriteProbe {
   }
 
   async #write(): Promise<void> {
-    const { store, clock, etcd } = this.#context
+    const { store, clock, etcd } = this.context
     // A transaction whose condition fails is admitted, logged and applied like any other, but it makes no revision.
     const compare = [true, false].map((exists) => ({ key: CLUSTER_KEY, exists }))
     const operations = [{ op: "put", key: CLUSTER_KEY, value: new Uint8Array(0) } as const]

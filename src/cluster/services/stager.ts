@@ -30,8 +30,6 @@ const RETRY_MS = 500
 const STAGES_PER_COMMIT_MAX = 128
 
 export class ServiceStager {
-  readonly #context: ClusterContext
-  readonly #convergence: ConvergenceTracker
   readonly #unsubscribe: () => void
   /**
    * The services that are in a stage of switching to new members, by id. The task that ends a service's stage stops
@@ -43,9 +41,10 @@ export class ServiceStager {
   /** The service records in `#running` whose stage of switching to new members may end now. */
   readonly #ready = new Set<ServiceRecord>()
 
-  constructor(context: ClusterContext, convergence: ConvergenceTracker) {
-    this.#context = context
-    this.#convergence = convergence
+  constructor(
+    private readonly context: ClusterContext,
+    private readonly convergence: ConvergenceTracker,
+  ) {
     this.#unsubscribe = context.replication.onChange(() => this.#startTasks())
   }
 
@@ -74,11 +73,11 @@ export class ServiceStager {
   }
 
   #isDue(service: ServiceRecord): boolean {
-    return this.#staged.get(service.id) === service && this.#context.replication.status().role === "leader"
+    return this.#staged.get(service.id) === service && this.context.replication.status().role === "leader"
   }
 
   async #endStage(service: ServiceRecord): Promise<void> {
-    const { store, transactions, clock, log } = this.#context
+    const { store, transactions, clock, log } = this.context
     this.#running.add(service)
     // The sleep happens even if it is only 0 ms, because the batch of changes with this service's record is still being
     // delivered.
@@ -106,7 +105,7 @@ export class ServiceStager {
     if (!this.#isDue(service)) return NO_CHANGE
     const others = this.#ready.values().filter((each) => each !== service && this.#isDue(each))
     const services = [service, ...others.take(STAGES_PER_COMMIT_MAX - 1)]
-    const decisions = services.map((each) => decideNextStage(this.#context.store, each))
+    const decisions = services.map((each) => decideNextStage(this.context.store, each))
     const compare = decisions.flatMap((each) => each.compare)
     const operations = decisions.flatMap((each) => each.operations)
     return { compare, operations, result: null }
@@ -117,10 +116,10 @@ export class ServiceStager {
    * must store the labels of the containers that the new selector names.
    */
   async #awaitChecks(service: ServiceRecord): Promise<void> {
-    const { clusterState, clock } = this.#context
+    const { clusterState, clock } = this.context
     const waitMs = Math.max(checkTimeoutMs(service) + REPORT_MS, FIRST_CHECKS_WAIT_MS)
     const deadline = clock.monotonic() + waitMs
-    await this.#convergence.wait([service.networkId], clusterState().revision, waitMs)
+    await this.convergence.wait([service.networkId], clusterState().revision, waitMs)
     while (this.#isDue(service) && !isChecked(clusterState(), service) && clock.monotonic() < deadline)
       await sleep(clock, POLL_MS)
   }

@@ -34,15 +34,13 @@ const SWEPT_AFTER = ["service", "member", "rule", "network", "endpoint", "alive"
 const SWEEP_LOCK = "service-sweep"
 
 export class ServiceSweeper {
-  readonly #context: ClusterContext
   readonly #timer: Timer
   readonly #unsubscribe: () => void
   /** The ids of the services without members that the last sweep has left, because they wait for a member. */
   readonly #spared = new Set<string>()
   #hasRecords = false
 
-  constructor(context: ClusterContext) {
-    this.#context = context
+  constructor(private readonly context: ClusterContext) {
     this.#timer = new Timer(context.clock, () => void this.sweep())
     this.#unsubscribe = context.replication.onChange(() => this.#schedule())
   }
@@ -63,7 +61,7 @@ export class ServiceSweeper {
    * the leader. Never rejects: after a failure it schedules another attempt.
    */
   async sweep(): Promise<void> {
-    const { transactions, replication, log } = this.#context
+    const { transactions, replication, log } = this.context
     if (replication.status().role !== "leader") return
     try {
       await transactions.runExclusive(SWEEP_LOCK, async () => {
@@ -83,7 +81,7 @@ export class ServiceSweeper {
    */
   async withRulesSwept<T extends { revision: number }>(answer: T): Promise<T> {
     const hasRemoved = this.#hasRecords && (await this.#sweepRules())
-    return hasRemoved ? { ...answer, revision: this.#context.store.revision } : answer
+    return hasRemoved ? { ...answer, revision: this.context.store.revision } : answer
   }
 
   /**
@@ -92,15 +90,15 @@ export class ServiceSweeper {
    * wait, so a request cannot take it from a member that restarts at once. If `dryRun` rejects, no service ends.
    */
   async overWaiting<T>(request: () => Promise<T>, dryRun?: () => Promise<unknown>): Promise<T> {
-    const { clock, store } = this.#context
+    const { clock, store } = this.context
     try {
       return await request()
     } catch (error) {
-      if (!(error instanceof HeldByService && hasLostMembers(this.#context.clusterState(), error.service))) throw error
+      if (!(error instanceof HeldByService && hasLostMembers(this.context.clusterState(), error.service))) throw error
       const holder = error.service
       await dryRun?.()
       if (!this.#spared.has(holder.id)) await sleep(clock, SWEEP_DELAY_MS)
-      const services = () => this.#context.clusterState().records("services")
+      const services = () => this.context.clusterState().records("services")
       const isDue = (clusterState: ClusterState, each: ServiceRecord) =>
         each.id === holder.id && hasLostMembers(clusterState, each)
       await this.#changeEach(services, isDue, (ended) => serviceRemoval(store, ended))
@@ -110,8 +108,8 @@ export class ServiceSweeper {
   }
 
   #sweepRules(): Promise<boolean> {
-    const rules = () => this.#context.clusterState().records("rules")
-    return this.#changeEach(rules, hasRuleEnded, (ended) => partRemoval(this.#context.store, "rules", ended))
+    const rules = () => this.context.clusterState().records("rules")
+    return this.#changeEach(rules, hasRuleEnded, (ended) => partRemoval(this.context.store, "rules", ended))
   }
 
   close(): void {
@@ -128,10 +126,10 @@ export class ServiceSweeper {
    * of failed nodes as stale. Returns true if it has changed anything.
    */
   async #sweepOnce(): Promise<boolean> {
-    const { store } = this.#context
-    const services = () => this.#context.clusterState().records("services")
-    const members = () => this.#context.clusterState().records("members")
-    const rules = this.#context.clusterState().records("rules")
+    const { store } = this.context
+    const services = () => this.context.clusterState().records("services")
+    const members = () => this.context.clusterState().records("members")
+    const rules = this.context.clusterState().records("rules")
     this.#hasRecords = members().size + services().size > 0 || rules.values().some(({ fromLabels }) => fromLabels)
     this.#spared.clear()
     const hasEnded = (clusterState: ClusterState, service: ServiceRecord) =>
@@ -154,7 +152,7 @@ export class ServiceSweeper {
    * reservation starts no sweep.
    */
   #awaitsMember({ alive }: ClusterState, { id, name, networkId }: ServiceRecord): boolean {
-    const reservations = reservationsOn(this.#context.store, networkId)
+    const reservations = reservationsOn(this.context.store, networkId)
     if (!reservations.some(({ service, nodeId }) => service === foldName(name) && alive.has(nodeId))) return false
     this.#spared.add(id)
     this.#schedule()
@@ -164,9 +162,9 @@ export class ServiceSweeper {
   #dropUnusedKept(services: readonly ServiceRecord[]): Changes {
     const changes: Changes = { compare: [], operations: [] }
     for (const service of services) {
-      const { value, unchanged } = versionedRecord(this.#context.store, "services", service.id)
+      const { value, unchanged } = versionedRecord(this.context.store, "services", service.id)
       if (!Bun.deepEquals(value, service)) continue
-      const kept = usedKept(this.#context.clusterState(), service)
+      const kept = usedKept(this.context.clusterState(), service)
       changes.compare.push(unchanged)
       changes.operations.push(
         ...writeRecord("services", { ...service, kept: kept.length > 0 ? kept : undefined }, service),
@@ -184,12 +182,12 @@ export class ServiceSweeper {
     isDue: (clusterState: ClusterState, record: T) => boolean,
     change: (due: T[]) => Changes,
   ): Promise<boolean> {
-    const clusterState: ClusterState = this.#context.clusterState()
+    const clusterState: ClusterState = this.context.clusterState()
     const ids: string[] = []
     await forEachInSlices([...records().values()], (record) => isDue(clusterState, record) && ids.push(record.id))
     let hasChanged = false
     for (let at = 0; at < ids.length; at += ENDPOINTS_PER_CALL_MAX) {
-      const { result } = await this.#context.transactions.run([SERVICES_LOCK, RULES_LOCK], () => {
+      const { result } = await this.context.transactions.run([SERVICES_LOCK, RULES_LOCK], () => {
         const present = records()
         const some = ids.slice(at, at + ENDPOINTS_PER_CALL_MAX).flatMap((id) => present.get(id) ?? [])
         const due = some.filter((record) => isDue(clusterState, record))

@@ -49,8 +49,6 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
   readonly nodeId: string
   networks: readonly string[] | null = null
   revision = 0
-  readonly #source: SubscriberSource
-  readonly #options: SubscriberOptions
   readonly #scope: SubscriptionScope | null
   #filter: InterestFilter | null = null
   #tenantFilter: TenantFilter | null = null
@@ -58,9 +56,10 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
   #replay: Watch | null = null
   #closed = false
 
-  constructor(source: SubscriberSource, options: SubscriberOptions) {
-    this.#source = source
-    this.#options = options
+  constructor(
+    private readonly source: SubscriberSource,
+    private readonly options: SubscriberOptions,
+  ) {
     const { nodeId = "", interest } = options.node ?? {}
     this.nodeId = nodeId
     this.#scope = interest ? { interest, nodeId } : null
@@ -70,7 +69,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
     if (!this.#isAhead()) return this.#sendFirst()
     // The subscriber is ahead, but this server may only be lagging, so it catches up first. The subscriber is rewound
     // only if the whole cluster has lost changes.
-    this.#source.store.barrier().then(
+    this.source.store.barrier().then(
       () => this.#sendFirst(),
       (error) => this.#end(asOvlError(error)),
     )
@@ -79,7 +78,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
   close(): void {
     this.#closed = true
     this.#stopReplay()
-    this.#options.output.close()
+    this.options.output.close()
   }
 
   receive(located: LocatedBatch): void {
@@ -104,25 +103,25 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
   #end(error: OvlError): void {
     if (this.#closed) return
     this.close()
-    this.#options.onEnd(error)
+    this.options.onEnd(error)
   }
 
   #sendFirst(): void {
     if (this.#closed) return
-    const { fromRevision } = this.#options
-    const { store } = this.#source
+    const { fromRevision } = this.options
+    const { store } = this.source
     if (this.#isAhead()) return this.#beginWithSnapshot(true)
     const isKnown = fromRevision > 0 && !this.#lacksNonce()
     const hasSameAccess = (store.get(nodeAccessKey(this.nodeId))?.modRevision ?? 0) <= fromRevision
     // A limited node always starts with a snapshot, because the history does not say which tenant a removed record had.
-    if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.#source.resumption(fromRevision, this.#scope))
+    if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.source.resumption(fromRevision, this.#scope))
     else this.#beginWithSnapshot()
   }
 
   /** True if the subscriber has seen a change that this server's store lacks. */
   #isAhead(): boolean {
-    const { fromRevision, position } = this.#options
-    const { store, history } = this.#source
+    const { fromRevision, position } = this.options
+    const { store, history } = this.source
     return (
       fromRevision > store.revision || (position !== undefined && history?.includes(position, fromRevision) === false)
     )
@@ -133,21 +132,21 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
    * subscriber's revision belongs to this store's history, and not to one that a reverted disk has lost.
    */
   #lacksNonce(): boolean {
-    return this.#options.position === undefined && isNonce(this.#source.history?.position())
+    return this.options.position === undefined && isNonce(this.source.history?.position())
   }
 
   /** Returns the tenants of a limited subscriber, or undefined for a subscriber that sees all tenants. */
   #tenants(): readonly string[] | undefined {
-    return this.#options.node ? tenantsOfNode(this.#source.store, this.nodeId) : undefined
+    return this.options.node ? tenantsOfNode(this.source.store, this.nodeId) : undefined
   }
 
   #beginWithSnapshot(isRewound = false): void {
     if (this.#closed) return
     this.#stopReplay()
-    this.#options.output.stop()
+    this.options.output.stop()
     const tenants = this.#tenants()
     this.#tenantFilter = tenants ? new TenantFilter(tenants) : null
-    const snapshot = this.#source.snapshot(this.#scope)
+    const snapshot = this.source.snapshot(this.#scope)
     this.#begin(isRewound ? { ...snapshot, opening: { ...snapshot.opening!, isRewound } } : snapshot)
   }
 
@@ -162,10 +161,10 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
     }
     this.#send(first)
     if (this.#closed) return
-    const replay = this.#source.store.watch(
+    const replay = this.source.store.watch(
       OVL_PREFIX,
       this.#watchFrom(first.revision),
-      (raw) => this.receive(this.#source.decode(raw)),
+      (raw) => this.receive(this.source.decode(raw)),
       (error) => this.watchEnded(error),
     )
     this.#replay = replay
@@ -176,7 +175,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
       if (this.#replay !== replay) return
       this.#stopReplay()
       if (this.revision < head) this.#send({ revision: head, snapshot: false, changes: [] })
-      if (!this.#closed) this.#options.output.start(this)
+      if (!this.#closed) this.options.output.start(this)
     })
   }
 
@@ -187,7 +186,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
 
   #send(batch: ChangeBatch): void {
     this.revision = batch.revision
-    this.#options.output.push(this.#tenantFilter?.apply(batch) ?? batch)
+    this.options.output.push(this.#tenantFilter?.apply(batch) ?? batch)
   }
 
   /**
@@ -195,7 +194,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
    * watch starts at the current revision, because the store's history may not reach back to `revision`.
    */
   #watchFrom(revision: number): number {
-    const { store } = this.#source
+    const { store } = this.source
     return revision >= store.lastChange(OVL_PREFIX) ? store.revision : revision
   }
 }

@@ -7,16 +7,13 @@ import type { NodeRecord } from "../../model/nodes/node.ts"
  * Filters one stream, starting with its snapshot. A record that cannot be attributed to one of the tenants is left out.
  */
 export class TenantFilter {
-  readonly #tenants: readonly string[]
   /**
    * The kind and id of each record that was sent to the node. A removal carries only kind and id, so this set decides
    * whether the node gets the removal.
    */
   readonly #sent = new Set<string>()
 
-  constructor(tenants: readonly string[]) {
-    this.#tenants = tenants
-  }
+  constructor(private readonly tenants: readonly string[]) {}
 
   apply({ opening, ...batch }: ChangeBatch): ChangeBatch {
     // Networks are noted first, because one transaction may create a network and its rules in any order.
@@ -31,7 +28,7 @@ export class TenantFilter {
   #shown(change: Change): Change | null {
     if (change.type === "alive" || change.type === "rotation") return change
     if (change.type === "node")
-      return { ...change, value: change.value && this.#withOwnStock(withTenantsAmong(change.value, this.#tenants)) }
+      return { ...change, value: change.value && this.#withOwnStock(withTenantsAmong(change.value, this.tenants)) }
     if (change.value === null) return this.#sent.delete(keyOf(change)) ? change : null
     if (!this.#isOwn(change)) return null
     this.#sent.add(keyOf(change))
@@ -48,8 +45,8 @@ export class TenantFilter {
 
   #isOwn({ type, value }: Exclude<Change, { type: "alive" }>): boolean {
     if (value === null) return false
-    if (type === "tenant") return this.#tenants.includes(value.name)
-    if (type === "network") return this.#tenants.includes(value.tenant)
+    if (type === "tenant") return this.tenants.includes(value.name)
+    if (type === "network") return this.tenants.includes(value.tenant)
     return "networkId" in value && this.#hasNetwork(value.networkId)
   }
 

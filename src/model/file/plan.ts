@@ -84,8 +84,6 @@ const RUNTIME_LABEL = /^(ovl|com\.docker\.compose)\./
 const CREATOR_LABELS = [CREATED_BY_LABEL, COMPOSE_NETWORK_LABEL]
 
 export class FilePlan {
-  readonly #clusterState: ClusterState
-  readonly #request: PlanRequest
   /** Ids of the stored records that the file lists. */
   readonly #matched = new Set<string>()
   /** Ids of the stored networks that the file lists, as far as it has been planned. */
@@ -96,9 +94,10 @@ export class FilePlan {
   /** The stored services with a `publish-from`, listed at the first need. */
   #limited: StoredPart<"service">[] | undefined
 
-  constructor(clusterState: ClusterState, request: PlanRequest) {
-    this.#clusterState = clusterState
-    this.#request = request
+  constructor(
+    private readonly clusterState: ClusterState,
+    private readonly request: PlanRequest,
+  ) {
     this.#undone = new Set(request.undo?.ids)
   }
 
@@ -107,7 +106,7 @@ export class FilePlan {
    * request_invalid, and the errors of the file's entries.
    */
   *steps(): Generator<Step> {
-    for (const [name, entry] of Object.entries(this.#request.networks ?? {})) {
+    for (const [name, entry] of Object.entries(this.request.networks ?? {})) {
       const step = this.#step(this.#matchNetwork(name, entry))
       yield step
       if (step.action === "replace") this.#sharedActions.set(step.found!.id, "remove")
@@ -129,16 +128,16 @@ export class FilePlan {
     const isReleased = (record: Stored) =>
       this.#isOtherFileOf(record) && !this.#matched.has(record.id) && !this.#isOwn(record)
     for (const match of this.#stored(isReleased))
-      yield { ...match, action: "none", otherFiles: otherFilesWithout(match.found!, this.#request.name) }
+      yield { ...match, action: "none", otherFiles: otherFilesWithout(match.found!, this.request.name) }
   }
 
   #isOtherFileOf({ otherFiles = [] }: Stored): boolean {
-    return otherFiles.includes(this.#request.name!)
+    return otherFiles.includes(this.request.name!)
   }
 
   /** Returns the file that takes over a record which this file prunes. With `adopt`, this file alone decides. */
   #heirOf(record: Stored): string | undefined {
-    const { name, adopt, undo } = this.#request
+    const { name, adopt, undo } = this.request
     return adopt || undo ? undefined : otherFilesWithout(record, name)[0]
   }
 
@@ -147,13 +146,13 @@ export class FilePlan {
    * not, because the file does not describe that network.
    */
   #keeps(match: AnyMatch): boolean {
-    const { name, networks, isByTenant } = this.#request
+    const { name, networks, isByTenant } = this.request
     if (name === undefined || match.found!.origin === undefined || (isByTenant && isByNode(match))) return false
     return match.kind !== "network" || Object.keys(withoutParts(networks![match.name]!)).length > 0
   }
 
   #hasOrigin({ id, origin }: Stored): boolean {
-    return this.#undone.has(id) || (origin !== undefined && origin === this.#request.name)
+    return this.#undone.has(id) || (origin !== undefined && origin === this.request.name)
   }
 
   /**
@@ -162,21 +161,21 @@ export class FilePlan {
    */
   #isOwn(record: Stored): boolean {
     if (this.#hasOrigin(record)) return true
-    if (!this.#request.adopt || isFromLabels(record)) return false
-    if (this.#request.isByTenant && "nodeIds" in record) return false
+    if (!this.request.adopt || isFromLabels(record)) return false
+    if (this.request.isByTenant && "nodeIds" in record) return false
     return this.#networkIds.has("networkId" in record ? record.networkId : record.id)
   }
 
   /** Whether the record's origin is certainly this file, and not another one with the same base name. */
   #isSameFile(record: Stored & { applied?: Applied }): boolean {
-    const { source } = this.#request
+    const { source } = this.request
     if (!source || !this.#hasOrigin(record)) return false
     return source.pathDigest === undefined || source.pathDigest === record.applied?.path
   }
 
   /** Whether an object that the file no longer has is removed. A rule needs no `prune`, because it allows traffic. */
   #ends({ kind, found }: AnyMatch): boolean {
-    if (this.#request.prune) return true
+    if (this.request.prune) return true
     return kind === "rule" && this.#isSameFile(found!) && !found!.applied?.isOnlyAdopted
   }
 
@@ -187,7 +186,7 @@ export class FilePlan {
   }
 
   #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Outcome {
-    const isBarred = this.#request.isByTenant && isByNode(match)
+    const isBarred = this.request.isByTenant && isByNode(match)
     // A tenant's file that names a replaced node stays valid, but only an administrator binds the route to that node.
     if (isBarred && this.#onlyRebinds(match)) return this.#step({ ...match, differences: [] }, isNetworkReplaced)
     if (isBarred && match.differences.length > 0) throw forAdministrators(match)
@@ -199,7 +198,7 @@ export class FilePlan {
   /** Adds to an action how the object's files change. */
   #outcome(match: AnyMatch, action: Step["action"]): Outcome {
     const { found } = match
-    const { name } = this.#request
+    const { name } = this.request
     if (!found) return { action, isOwn: true }
     if (action === "remove") return this.#pruning(found)
     if (this.#hasOrigin(found) || action === "replace") return { action, isOwn: true }
@@ -217,14 +216,14 @@ export class FilePlan {
    */
   #pruning(found: Stored): Outcome {
     const heir = this.#heirOf(found)
-    if (this.#request.removesShared) return { action: "remove", listedBy: heir }
+    if (this.request.removesShared) return { action: "remove", listedBy: heir }
     if (heir !== undefined) {
       const action = "networkId" in found && this.#sharedActions.get(found.networkId)
       if (action) return { action, listedBy: heir }
       return { action: "none", listedBy: heir, newOrigin: heir, otherFiles: otherFilesWithout(found, heir) }
     }
     if ("networkId" in found) return { action: "remove" }
-    const parts = PART_KINDS.flatMap((kind) => [...PARTS[kind].stored(this.#clusterState, found.id)])
+    const parts = PART_KINDS.flatMap((kind) => [...PARTS[kind].stored(this.clusterState, found.id)])
     const listedBy = parts.flatMap((part) => (this.#isOwn(part) && this.#heirOf(part)) || [])[0]
     if (listedBy === undefined) return { action: "remove" }
     this.#sharedActions.set(found.id, "keep")
@@ -234,7 +233,7 @@ export class FilePlan {
   /** Whether a route differs only in nodes that have joined again. Its text stays the same, so any file may bind it. */
   #onlyRebinds(match: AnyMatch): boolean {
     if (match.kind !== "route" || match.differences.length !== 1 || match.differences[0]!.key !== "node") return false
-    return namesSameNodes(this.#clusterState, match.found!, match.wanted!.nodes ?? [])
+    return namesSameNodes(this.clusterState, match.found!, match.wanted!.nodes ?? [])
   }
 
   #actionFor(match: AnyMatch, isNetworkReplaced: boolean): Step["action"] {
@@ -245,7 +244,7 @@ export class FilePlan {
     this.#matched.add(found.id)
     if (!this.#isOwn(found)) {
       if (this.#onlyRebinds(match)) return "update"
-      if (match.kind === "service" && hasLostMembers(this.#clusterState, match.found!)) return "replace"
+      if (match.kind === "service" && hasLostMembers(this.clusterState, match.found!)) return "replace"
       if (differences.length > 0) throw conflict(match)
       return "foreign"
     }
@@ -259,7 +258,7 @@ export class FilePlan {
     const settings = withoutParts(entry)
     const spec = networkOfEntry(name, settings)
     const match = { kind: "network" as const, network: name, name, wanted: spec, differences: [] }
-    const found = this.#clusterState.findNetwork(name)
+    const found = this.clusterState.findNetwork(name)
     // Compare the names, because `findNetwork` also matches the beginning of an id.
     if (!found || foldName(found.name) !== foldName(name)) return match
     this.#networkIds.add(found.id)
@@ -269,7 +268,7 @@ export class FilePlan {
     const runtimeLabels = Object.entries(found.labels).filter(([key]) => keepsRuntimeLabels && RUNTIME_LABEL.test(key))
     const labels = { ...Object.fromEntries(runtimeLabels), ...spec.labels }
     const differences = networkDifferences({ ...spec, labels }, found)
-    if (this.#request.undo) return { ...match, wanted: { ...spec, labels }, found, differences }
+    if (this.request.undo) return { ...match, wanted: { ...spec, labels }, found, differences }
     const former = this.#formerFileOf(found)
     const foreignLabels = keptLabels(found.labels, labels, former)
     const kept = keptSettings([...Object.keys(settings), "labels"], differences, former)
@@ -287,7 +286,7 @@ export class FilePlan {
   /** Completes the request for a service with the settings that it keeps. */
   #completeService(match: PartMatch<"service">, { services }: NetworkEntry): PartMatch<"service"> {
     const { name, network, found, differences } = match
-    if ((found && differences.length === 0) || this.#request.undo) return match
+    if ((found && differences.length === 0) || this.request.undo) return match
     const entry = services![name]!
     const own = found && keptSettings(Object.keys(entry), differences, this.#formerFileOf(found))
     const kept = { ...(!found?.publish.length && this.#sourcesOfTakenPorts(match, Object.keys(entry))), ...own }
@@ -301,8 +300,8 @@ export class FilePlan {
   #sourcesOfTakenPorts({ wanted }: PartMatch<"service">, statedKeys: string[]): Settings | undefined {
     const ports = (wanted!.publish ?? []).map(parsePortMapping)
     if (ports.length === 0) return undefined
-    this.#limited ??= [...this.#clusterState.networks.keys()]
-      .flatMap((id) => [...this.#clusterState.servicesOf(id)])
+    this.#limited ??= [...this.clusterState.networks.keys()]
+      .flatMap((id) => [...this.clusterState.servicesOf(id)])
       .filter((each) => each.publishFrom)
     const former = this.#limited.find(({ publish }) => publish.some((a) => ports.some((b) => mappingsOverlap(a, b))))
     if (!former) return undefined
@@ -317,14 +316,14 @@ export class FilePlan {
     home?: NetworkRecord,
   ): Generator<PartMatch<K>> {
     const requested = PARTS[kind].requested(network, entry)
-    const existing = home ? PARTS[kind].stored(this.#clusterState, home.id) : []
-    for (const match of matchParts(kind, { network, requested, existing }, this.#clusterState))
+    const existing = home ? PARTS[kind].stored(this.clusterState, home.id) : []
+    for (const match of matchParts(kind, { network, requested, existing }, this.clusterState))
       yield { kind, network, ...match }
   }
 
   /** Yields the chosen objects of all networks, the networks first. */
   *#stored(isChosen: (record: Stored) => boolean): Generator<AnyMatch> {
-    const { networks } = this.#clusterState
+    const { networks } = this.clusterState
     for (const found of networks.values().filter(isChosen))
       yield { kind: "network", network: found.name, name: found.name, found, differences: [] }
     for (const kind of PART_KINDS)
@@ -343,7 +342,7 @@ export class FilePlan {
     network: NetworkRecord,
     isChosen: (record: Stored) => boolean,
   ): Generator<PartMatch<K>> {
-    for (const found of PARTS[kind].stored(this.#clusterState, network.id))
+    for (const found of PARTS[kind].stored(this.clusterState, network.id))
       if (isChosen(found))
         yield { kind, network: network.name, name: PARTS[kind].nameOf(found), found, differences: [] }
   }
@@ -359,7 +358,7 @@ export class FilePlan {
       for (const part of this.#storedParts(kind, step.found!, isLeftOut)) {
         const lost = part.found!
         if (this.#isOwn(lost) && this.#ends(part)) continue
-        if (this.#request.isByTenant && isByNode(part)) throw forAdministrators(part)
+        if (this.request.isByTenant && isByNode(part)) throw forAdministrators(part)
         if (this.#isOwn(lost)) throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
         const removal = kind === "name" ? nameRemovalCommand(part.network, part.name) : `ovl ${kind} rm ${lost.id}`
         throw networkStays(step, `${titleOf(part)} ${originText(lost)}`, `remove it first: ${removal}`)

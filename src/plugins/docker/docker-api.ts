@@ -209,15 +209,13 @@ export function isPodmanError(error: unknown): boolean {
  * docker_refused (not_found, conflict), docker_is_podman (conflict).
  */
 export class DockerApi {
-  readonly #socket: string
   readonly #activation: ActivatedSocket
   /** True while `events` is connected: the engine is then known to serve its API. */
   hasEventStream = false
   /** Ends the event stream when the socket's path has passed to Podman. */
   #engineLost = new AbortController()
 
-  constructor(socket: string) {
-    this.#socket = socket
+  constructor(private readonly socket: string) {
     this.#activation = new ActivatedSocket(socket)
   }
 
@@ -385,9 +383,9 @@ export class DockerApi {
 
   async #fetch(path: string, request: RequestInit): Promise<Response> {
     const failed = (why: string, cause?: unknown) =>
-      new OvlError("docker_failed", `Docker at ${this.#socket}: ${why}`, { cause })
+      new OvlError("docker_failed", `Docker at ${this.socket}: ${why}`, { cause })
     // Resolve the link first: connections are pooled by path, and the link may lead to another engine by now.
-    const unix = tryOr(this.#socket, () => realpathSync(this.#socket))
+    const unix = tryOr(this.socket, () => realpathSync(this.socket))
     if (basename(unix) === PODMAN_SOCKET_NAME) throw this.#podmanFound()
     if (this.#activation.wouldStartService()) throw failed("not running, and ovl does not start it")
     // Bun would end a response that is idle for five minutes, as the event stream often is. Each caller has a signal.
@@ -401,7 +399,7 @@ export class DockerApi {
 
   #podmanFound(): OvlError {
     this.#engineLost.abort()
-    return new OvlError("docker_is_podman", `${this.#socket} is a socket of Podman, not of Docker`, {
+    return new OvlError("docker_is_podman", `${this.socket} is a socket of Podman, not of Docker`, {
       hint: "Podman gets the networks by `ovl install podman`",
     })
   }

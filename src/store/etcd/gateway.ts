@@ -54,8 +54,6 @@ export const put = (key: string, value: string | Uint8Array, lease?: string) => 
 })
 
 export class Gateway {
-  readonly #settings: EtcdSettings
-  readonly #timeoutMs: number
   readonly #closed = new AbortController()
   readonly #logins = new SharedTasks<void>()
   /** The number of slow requests in a row, by path. */
@@ -68,10 +66,10 @@ export class Gateway {
   #preferred = -1
 
   /** `timeoutMs` is the timeout of one request to one member. */
-  constructor(settings: EtcdSettings, timeoutMs: number) {
-    this.#settings = settings
-    this.#timeoutMs = timeoutMs
-  }
+  constructor(
+    private readonly settings: EtcdSettings,
+    private readonly timeoutMs: number,
+  ) {}
 
   get isSlow(): boolean {
     return [...this.#slowRequests.values()].some((count) => count >= SLOW_REQUESTS)
@@ -102,7 +100,7 @@ export class Gateway {
     return this.#failOver(attempts, async (url) => {
       const startedAt = performance.now()
       try {
-        return resultOf<T>(url, await (await this.#post(url, path, body, this.#timeoutMs)).text())
+        return resultOf<T>(url, await (await this.#post(url, path, body, this.timeoutMs)).text())
       } finally {
         const isSlow = performance.now() - startedAt >= SLOW_REQUEST_MS
         if (TIMED.has(path)) this.#slowRequests.set(path, isSlow ? (this.#slowRequests.get(path) ?? 0) + 1 : 0)
@@ -123,14 +121,14 @@ export class Gateway {
     const check = async (url: string, at: number) => {
       if (at !== this.#preferred && IS_LEADER.test(await this.#metricsOf(url))) this.#current = this.#preferred = at
     }
-    await Promise.allSettled(this.#settings.endpoints.map(check))
+    await Promise.allSettled(this.settings.endpoints.map(check))
   }
 
   /**
    * Yields an empty list once the watch exists, then the keys that are put. Throws after `lifetimeMs` at the latest.
    */
   async *watch(keys: KeyRange, lifetimeMs: number): AsyncGenerator<KeyValue[]> {
-    const url = this.#settings.endpoints[this.#current]!
+    const url = this.settings.endpoints[this.#current]!
     const request = { create_request: { ...wireRange(keys), filters: ["NODELETE"] } }
     const { body } = await this.#post(url, "watch", request, lifetimeMs)
     let rest = ""
@@ -152,11 +150,11 @@ export class Gateway {
   }
 
   async #metricsOf(url: string): Promise<string> {
-    return (await this.#fetch(url, "metrics", null, this.#timeoutMs)).text()
+    return (await this.#fetch(url, "metrics", null, this.timeoutMs)).text()
   }
 
   async #failOver<T>(attempts: number | undefined, ask: (url: string) => Promise<T>): Promise<T> {
-    const { endpoints } = this.#settings
+    const { endpoints } = this.settings
     const errors: OvlError[] = []
     const mayGoOn = () => errors.length < endpoints.length && errors.filter(isOutage).length < (attempts ?? Infinity)
     for (let at = this.#current; mayGoOn(); at = (at + 1) % endpoints.length) {
@@ -184,10 +182,10 @@ export class Gateway {
     } catch (thrown) {
       if (!NEEDS_LOGIN.test(messageOf(thrown))) throw thrown
       this.#token = null
-      const { login } = this.#settings.credentials?.() ?? {}
+      const { login } = this.settings.credentials?.() ?? {}
       if (!login) throw thrown
       await this.#logins.run(url, async () => {
-        const answer = await this.#fetch(url, "v3/auth/authenticate", login, this.#timeoutMs)
+        const answer = await this.#fetch(url, "v3/auth/authenticate", login, this.timeoutMs)
         this.#token = resultOf<{ token: string }>(url, await answer.text()).token
       })
       return send()
@@ -195,7 +193,7 @@ export class Gateway {
   }
 
   async #fetch(url: string, path: string, body: object | null, timeoutMs: number): Promise<Response> {
-    this.#credentials ??= this.#settings.credentials?.() ?? {}
+    this.#credentials ??= this.settings.credentials?.() ?? {}
     const response = await fetch(`${url}/${path}`, {
       ...(body && { method: "POST", body: JSON.stringify(body) }),
       // `hasleader` makes a member without a leader say so instead of letting the request wait.

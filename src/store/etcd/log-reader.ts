@@ -36,9 +36,6 @@ export class LogReader {
   /** The error of the last `sync`. */
   fault: OvlError | null = null
   isLoadingSnapshot = false
-  readonly #context: EtcdContext
-  readonly #copy: LocalCopy
-  readonly #onChange: () => void
   #parts: Uint8Array[] = []
   /**
    * The error while the local copy has changes that etcd lacks. As long as it is set, no snapshot may replace the copy.
@@ -49,10 +46,11 @@ export class LogReader {
   readonly sync = new Job(() => this.#sync(), { isDeferred: true }).run
 
   /** `onChange` is called after each `sync` and each election. */
-  constructor(context: EtcdContext, copy: LocalCopy, onChange: () => void) {
-    this.#context = context
-    this.#copy = copy
-    this.#onChange = onChange
+  constructor(
+    private readonly context: EtcdContext,
+    private readonly copy: LocalCopy,
+    private readonly onChange: () => void,
+  ) {
     this.tip = copy.position
   }
 
@@ -74,7 +72,7 @@ export class LogReader {
   async watch(isWanted: () => boolean): Promise<void> {
     if (this.#isWatching) return
     this.#isWatching = true
-    const { clock, leaseMs, log } = this.#context
+    const { clock, leaseMs, log } = this.context
     const lifetimeMs = WATCH_LIFETIME_TTLS * leaseMs
     while (isWanted()) {
       const startedAt = clock.monotonic()
@@ -88,7 +86,7 @@ export class LogReader {
   }
 
   async #watchFor(lifetimeMs: number, isWanted: () => boolean): Promise<void> {
-    const { gateway, keys } = this.#context
+    const { gateway, keys } = this.context
     for await (const changed of gateway.watch(keys.log, lifetimeMs)) {
       if (!isWanted()) break
       let isComplete = changed.length > 0
@@ -97,16 +95,16 @@ export class LogReader {
         if (record) this.accept(record)
         isComplete &&= record !== null && record.record <= this.tip.record
       }
-      const { term } = this.#copy.position
+      const { term } = this.copy.position
       await forEachInSlices(changed, take, 1)
       // After an election or a gap in the records, a full `sync` follows, which also reads the leases.
-      await (isComplete && term === this.#copy.position.term ? this.#copy.settled() : this.sync())
+      await (isComplete && term === this.copy.position.term ? this.copy.settled() : this.sync())
     }
   }
 
   #append(bytes: Uint8Array, { record, chain }: RecordId): void {
     const { commands, elected } = decodeBatch(bytes)
-    const before = this.#copy.position
+    const before = this.copy.position
     this.tip = { record, chain }
     const position = {
       ...before,
@@ -115,21 +113,21 @@ export class LogReader {
       index: before.index + commands.length,
       bytes: before.bytes + bytes.length + RECORD_OVERHEAD_BYTES,
     }
-    this.#copy.append(position, commands)
-    if (elected) this.#onChange()
+    this.copy.append(position, commands)
+    if (elected) this.onChange()
   }
 
   async #sync(): Promise<void> {
     try {
       this.overview = await this.#follow()
-      this.syncedAt = this.#context.clock.monotonic()
+      this.syncedAt = this.context.clock.monotonic()
       this.fault = this.#rewind = null
     } catch (thrown) {
       this.fault = asOvlError(thrown, "cannot read from etcd")
       if (this.fault.code === "etcd_rewound") this.#rewind = this.fault
       throw this.fault
     } finally {
-      this.#onChange()
+      this.onChange()
     }
   }
 
@@ -138,7 +136,7 @@ export class LogReader {
    * is read again because another server may have been faster.
    */
   async #follow(damage?: OvlError): Promise<Overview> {
-    const { gateway, keys } = this.#context
+    const { gateway, keys } = this.context
     // The last known record is noted before etcd is read, because records that arrive during the read may be newer than
     // its answer.
     const known = this.tip
@@ -160,10 +158,10 @@ export class LogReader {
   }
 
   #checkOwner({ clusterId, logId }: { clusterId: string; logId: string }): void {
-    const { prefix } = this.#context.keys
-    if (clusterId !== this.#context.clusterId) throw prefixUsed(prefix, `cluster ${clusterId}`)
-    if (this.#copy.position.logId === "") this.tip = this.#copy.position = firstPosition(logId)
-    if (this.#copy.position.logId !== logId) throw prefixUsed(prefix, "another restore of this cluster")
+    const { prefix } = this.context.keys
+    if (clusterId !== this.context.clusterId) throw prefixUsed(prefix, `cluster ${clusterId}`)
+    if (this.copy.position.logId === "") this.tip = this.copy.position = firstPosition(logId)
+    if (this.copy.position.logId !== logId) throw prefixUsed(prefix, "another restore of this cluster")
   }
 
   async #catchUp(last: number, { snapshot }: Overview): Promise<void> {
@@ -174,11 +172,11 @@ export class LogReader {
       if (this.#rewind || !snapshot || snapshot.position.record <= this.tip.record) throw this.#rewind ?? thrown
     }
     const { position } = snapshot
-    if (!mayDescend(position, this.#copy.position)) throw rewound(this.#copy.position.record)
-    this.#context.log.info("loading a snapshot from etcd", { from: this.#copy.position.index, to: position.index })
+    if (!mayDescend(position, this.copy.position)) throw rewound(this.copy.position.record)
+    this.context.log.info("loading a snapshot from etcd", { from: this.copy.position.index, to: position.index })
     this.isLoadingSnapshot = true
     try {
-      await this.#copy.install(position, readChunks(this.#context, snapshot))
+      await this.copy.install(position, readChunks(this.context, snapshot))
       this.tip = position
     } finally {
       this.isLoadingSnapshot = false
@@ -187,11 +185,11 @@ export class LogReader {
   }
 
   async #readUpTo(last: number): Promise<void> {
-    for await (const record of readRecords(this.#context, this.tip, last)) {
+    for await (const record of readRecords(this.context, this.tip, last)) {
       this.accept(record)
-      await this.#copy.settled()
+      await this.copy.settled()
     }
-    await this.#copy.settled()
+    await this.copy.settled()
   }
 
   /**
@@ -199,7 +197,7 @@ export class LogReader {
    * what was damaged.
    */
   async #repair({ owner, head, revisionOf }: Overview): Promise<OvlError> {
-    const { gateway, keys, clusterId } = this.#context
+    const { gateway, keys, clusterId } = this.context
     const damage = damaged(owner ? keys.head : keys.owner)
     const known = this.tip
     const [own] = (await gateway.range(keys.record(known.record))).found
@@ -208,9 +206,9 @@ export class LogReader {
     const { tip } = this
     const unchanged = [keys.owner, keys.head].map((key) => revisionIs(key, revisionOf(key)))
     const isLast = revisionIs([keys.record(tip.record + 1), keys.log[1]])
-    const ownerValue = sealed({ format: FORMAT, clusterId, logId: this.#copy.position.logId })
+    const ownerValue = sealed({ format: FORMAT, clusterId, logId: this.copy.position.logId })
     const puts = [put(keys.owner, ownerValue), put(keys.head, headValue(tip))]
-    if (await gateway.transact([...unchanged, isLast], puts)) this.#context.onRepaired(damage.message)
+    if (await gateway.transact([...unchanged, isLast], puts)) this.context.onRepaired(damage.message)
     return damage
   }
 }

@@ -11,14 +11,13 @@ export class ServerLease {
   id: string | null = null
   /** The last lease that etcd has granted. It may still hold this server's key while `id` is null. */
   #granted: string | null = null
-  readonly #context: EtcdContext
-  readonly #onLost: () => void
   readonly #renewal: Timer
   readonly #expiry: Timer
 
-  constructor(context: EtcdContext, onLost: () => void) {
-    this.#context = context
-    this.#onLost = onLost
+  constructor(
+    private readonly context: EtcdContext,
+    private readonly onLost: () => void,
+  ) {
     this.#renewal = new Timer(context.clock, () => this.#renew())
     this.#expiry = new Timer(context.clock, () => this.drop())
     this.#renewal.repeat(context.leaseMs / RENEWALS_PER_TTL)
@@ -29,7 +28,7 @@ export class ServerLease {
    * expiry.
    */
   async acquire(earlier: string | undefined): Promise<void> {
-    const { gateway, keys, self, leaseMs, clock, log } = this.#context
+    const { gateway, keys, self, leaseMs, clock, log } = this.context
     this.drop()
     if (earlier) await this.#revoke(earlier)
     const startedAt = clock.monotonic()
@@ -49,7 +48,7 @@ export class ServerLease {
     if (this.id === null) return
     this.id = null
     this.#expiry.cancel()
-    this.#onLost()
+    this.onLost()
   }
 
   async close(): Promise<void> {
@@ -63,14 +62,14 @@ export class ServerLease {
 
   /** Revokes a lease. A failure is only logged, because the lease then expires by itself. */
   async #revoke(id: string): Promise<void> {
-    const { gateway, log } = this.#context
+    const { gateway, log } = this.context
     await gateway
       .call("lease/revoke", { ID: id })
       .catch((why) => log.debug("lease not revoked", { why: messageOf(why) }))
   }
 
   async #renew(): Promise<void> {
-    const { gateway, clock } = this.#context
+    const { gateway, clock } = this.context
     const { id } = this
     if (id === null) return
     const startedAt = clock.monotonic()

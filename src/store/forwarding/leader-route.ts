@@ -68,14 +68,12 @@ const NOT_DONE = new Set([
 const MAY_BE_DONE = new Set(["outcome_unknown", "peer_closed", "peer_timeout", "leader_lost"])
 
 export class LeaderRoute {
-  readonly #options: LeaderRouteOptions
   readonly #pending = new Set<Pending>()
   readonly #waiting = new Set<() => void>()
   readonly #unlisten: () => void
   #closed = false
 
-  constructor(options: LeaderRouteOptions) {
-    this.#options = options
+  constructor(private readonly options: LeaderRouteOptions) {
     this.#unlisten = options.replication.onChange(() => this.#replicationChanged())
   }
 
@@ -84,7 +82,7 @@ export class LeaderRoute {
    * `outcome_unknown` (unavailable); with `store_closed` after `close`.
    */
   async run<T>(call: LeaderCall<T>): Promise<T> {
-    const { clock, isLeader } = this.#options
+    const { clock, isLeader } = this.options
     const deadline = clock.monotonic() + LEADER_WAIT_MS
     for (let mayBeDone = false; ;) {
       try {
@@ -109,7 +107,7 @@ export class LeaderRoute {
    * within LEADER_GRACE_MS.
    */
   awaitLeaderAnswer<T>(nodeId: string, answer: Promise<T>): Promise<T> {
-    const { clock, replication } = this.#options
+    const { clock, replication } = this.options
     return new Promise((resolve, reject) => {
       let cancel: (() => void) | null = null
       const cleanUp = () => {
@@ -149,7 +147,7 @@ export class LeaderRoute {
 
   /** Connects to the leader, until `deadline` at the latest. */
   #connection(action: string, deadline: number): Promise<PeerConnection> {
-    const { clock, leader } = this.#options
+    const { clock, leader } = this.options
     return new Promise((resolve, reject) => {
       const cancel = clock.after(Math.max(0, deadline - clock.monotonic()), () => reject(noLeader(action)))
       leader.connection().finally(cancel).then(resolve, reject)
@@ -159,7 +157,7 @@ export class LeaderRoute {
   #replicationChanged(): void {
     for (const wake of [...this.#waiting]) wake()
     if (this.#pending.size === 0) return
-    const { leader } = this.#options.replication.status()
+    const { leader } = this.options.replication.status()
     for (const pending of this.#pending) {
       if (this.#closed || pending.nodeId !== leader) pending.leadershipLost()
       else pending.leadershipKept()
@@ -174,7 +172,7 @@ export class LeaderRoute {
         this.#waiting.delete(wake)
         resolve()
       }
-      const cancel = this.#options.clock.after(ms, wake)
+      const cancel = this.options.clock.after(ms, wake)
       this.#waiting.add(wake)
     })
   }

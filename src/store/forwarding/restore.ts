@@ -88,28 +88,26 @@ interface Receiving {
 
 /** Receives snapshots on the leader, by id. */
 export class Restores {
-  readonly #store: Store
-  readonly #clock: Clock
   readonly #open = new Map<string, Receiving>()
 
-  constructor(store: Store, clock: Clock) {
-    this.#store = store
-    this.#clock = clock
-  }
+  constructor(
+    private readonly store: Store,
+    private readonly clock: Clock,
+  ) {}
 
   /** Starts to receive a snapshot. Throws `store_busy` (unavailable). */
   begin(key: string, scope: SnapshotScope): void {
     if (this.#open.has(key)) return
     if (this.#open.size >= FORWARD_RESTORES_MAX) throw storeBusy("other restores are running")
-    const file = new IncomingFile(this.#clock)
-    const done = this.#store.importSnapshot(file.chunks(), scope)
+    const file = new IncomingFile(this.clock)
+    const done = this.store.importSnapshot(file.chunks(), scope)
     const receiving = { file, done }
     this.#open.set(key, receiving)
     done
       .finally(() => {
         file.close()
         // The finished restore is kept for a while, so that the sender can still ask for its result.
-        this.#clock.after(FORWARD_RESTORE_IDLE_MS, () => {
+        this.clock.after(FORWARD_RESTORE_IDLE_MS, () => {
           if (this.#open.get(key) === receiving) this.#open.delete(key)
         })
       })

@@ -143,16 +143,13 @@ const LOCK_DELAYS_MAX = 100_000
  * not noticed yet does no harm. Only the leader keeps them, by its own clock; they are not replicated.
  */
 class LockDelays {
-  readonly #clock: Clock
   /** End of the delay of each key, on the monotonic clock. */
   readonly #ends = new Map<string, number>()
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   start(key: string, delayMs: number): void {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     this.#ends.delete(key)
     this.#ends.set(key, now + delayMs)
     for (const [oldest, end] of this.#ends) {
@@ -164,7 +161,7 @@ class LockDelays {
   has(key: string): boolean {
     const end = this.#ends.get(key)
     if (end === undefined) return false
-    if (end > this.#clock.monotonic()) return true
+    if (end > this.clock.monotonic()) return true
     this.#ends.delete(key)
     return false
   }

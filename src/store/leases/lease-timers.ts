@@ -31,15 +31,14 @@ export type ExpiredLeases = { id: string; grantRevision: number }[]
 const BLOCKED_MS = 1_000
 
 export class LeaseTimers {
-  readonly #clock: Clock
-  readonly #onExpired: (leases: ExpiredLeases) => void
   readonly #leases = new Map<string, Timed>()
   readonly #timer: Timer
   #checkAt = Number.POSITIVE_INFINITY
 
-  constructor(clock: Clock, onExpired: (leases: ExpiredLeases) => void) {
-    this.#clock = clock
-    this.#onExpired = onExpired
+  constructor(
+    private readonly clock: Clock,
+    private readonly onExpired: (leases: ExpiredLeases) => void,
+  ) {
     this.#timer = new Timer(clock, () => this.#checkExpired())
   }
 
@@ -84,7 +83,7 @@ export class LeaseTimers {
 
   /** Tries again a little later to expire these leases, whose expiry could not be committed. */
   retry(leases: ExpiredLeases): void {
-    const deadline = this.#clock.monotonic() + LEASE_RETRY_MS
+    const deadline = this.clock.monotonic() + LEASE_RETRY_MS
     for (const { id, grantRevision } of leases) {
       const lease = this.#leases.get(id)
       if (lease?.grantRevision !== grantRevision) continue
@@ -100,18 +99,18 @@ export class LeaseTimers {
   }
 
   #deadline(ttlMs: number): number {
-    return this.#clock.monotonic() + ttlMs + Math.min(ttlMs / 4, LEASE_GRACE_MAX_MS)
+    return this.clock.monotonic() + ttlMs + Math.min(ttlMs / 4, LEASE_GRACE_MAX_MS)
   }
 
   /** Makes sure that expiries are checked at `time`. One timer is enough: a check finds the next deadline. */
   #scheduleCheck(time: number): void {
     if (time >= this.#checkAt) return
     this.#checkAt = time
-    this.#timer.set(Math.max(0, Math.ceil(time - this.#clock.monotonic())))
+    this.#timer.set(Math.max(0, Math.ceil(time - this.clock.monotonic())))
   }
 
   #checkExpired(): void {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     const late = now - this.#checkAt
     this.#checkAt = Number.POSITIVE_INFINITY
     const expired: ExpiredLeases = []
@@ -128,6 +127,6 @@ export class LeaseTimers {
     }
     const pauseMs = next <= now ? 0 : Math.floor(this.#leases.size / LEASES_CHECKED_PER_MS)
     if (next < Number.POSITIVE_INFINITY) this.#scheduleCheck(Math.max(next, now + pauseMs))
-    if (expired.length > 0) this.#onExpired(expired)
+    if (expired.length > 0) this.onExpired(expired)
   }
 }

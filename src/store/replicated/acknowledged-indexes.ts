@@ -18,7 +18,6 @@ import type { IndexesByServer, RaftDisk } from "./raft-disk.ts"
 const UNSAVED_MAX_TICKS = 20
 
 export class AcknowledgedIndexes {
-  readonly #disk: RaftDisk
   /**
    * The log index that each server has acknowledged. The map is replaced on each change, so the indexes are saved
    * exactly when the disk holds the same object.
@@ -27,8 +26,7 @@ export class AcknowledgedIndexes {
   #unsavedTicks = 0
   #ticks = 0
 
-  constructor(disk: RaftDisk) {
-    this.#disk = disk
+  constructor(private readonly disk: RaftDisk) {
     this.#indexes = disk.load().acknowledged
   }
 
@@ -64,7 +62,7 @@ export class AcknowledgedIndexes {
    */
   takeUnsaved(isFlushing: boolean): IndexesByServer | undefined {
     const isDue = isFlushing || this.#unsavedTicks >= UNSAVED_MAX_TICKS
-    if (!isDue || this.isSaved || this.#disk.fullDiskError()) return undefined
+    if (!isDue || this.isSaved || this.disk.fullDiskError()) return undefined
     this.#unsavedTicks = 0
     return this.#indexes
   }
@@ -89,7 +87,7 @@ export class AcknowledgedIndexes {
   }
 
   get isSaved(): boolean {
-    return this.#indexes === this.#disk.load().acknowledged
+    return this.#indexes === this.disk.load().acknowledged
   }
 }
 

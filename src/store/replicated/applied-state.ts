@@ -32,8 +32,6 @@ const MEMTABLE_MAX_BYTES = 1_048_576
 
 export class AppliedState {
   readonly memtables: Memtables
-  readonly #disk: AppliedDisk
-  readonly #options: StateMachineOptions
   /** The cached state machine that applies commands. It is reused as long as nothing else writes to the tables. */
   #machine: StateMachine | null = null
   applied: EntryId
@@ -49,11 +47,12 @@ export class AppliedState {
   /** The flush that is being written. */
   #flush: StateFlush | null = null
 
-  constructor(disk: AppliedDisk, options: StateMachineOptions) {
+  constructor(
+    private readonly disk: AppliedDisk,
+    private readonly options: StateMachineOptions,
+  ) {
     const { applied, members } = disk.load()
-    this.#disk = disk
     this.memtables = new Memtables(disk)
-    this.#options = options
     this.applied = applied
     this.#flushedEntry = applied
     this.members = members
@@ -87,10 +86,10 @@ export class AppliedState {
   apply(last: number, memberChanges: "apply" | "skip"): AppliedEntry[] {
     const done: AppliedEntry[] = []
     if (this.largeEntry || this.applied.index >= last) return done
-    this.#machine ??= new StateMachine(this.memtables.tables, this.#options)
+    this.#machine ??= new StateMachine(this.memtables.tables, this.options)
     const machine = this.#machine
     for (let bytes = 0; this.applied.index < last && bytes < APPLY_MAX_BYTES;) {
-      const entry = this.#disk.entry(this.applied.index + 1)
+      const entry = this.disk.entry(this.applied.index + 1)
       const command = entry.type === "command" && entry.data.length > 0 ? decodeCommand(entry.data) : null
       if (command && !fitsInMemory(command, machine)) {
         this.largeEntry = entry
@@ -113,7 +112,7 @@ export class AppliedState {
    */
   largeCommand(entry: Entry, onDone: (applied: AppliedCommand) => void): (tables: Tables) => Generator<void, void> {
     const command: Command = decodeCommand(entry.data)
-    const options = this.#options
+    const options = this.options
     return function* (tables) {
       const machine = new StateMachine(tables, options)
       const applied = yield* machine.steps(command)

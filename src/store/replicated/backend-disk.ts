@@ -48,8 +48,6 @@ const NEVER_STARTED: Numbers = {
 }
 
 export class BackendDisk implements RaftDisk {
-  readonly #backend: Backend
-  readonly #clock: Clock
   readonly #tail = new LogTail()
   readonly #writeAhead: WriteAheadLog
   readonly #room: RoomEstimate
@@ -71,9 +69,10 @@ export class BackendDisk implements RaftDisk {
   mayBlock = true
 
   /** Loads the Raft state and the write-ahead log. Throws `data_corrupt`, `log_too_new` and `store_failed`. */
-  constructor(backend: Backend, clock: Clock) {
-    this.#backend = backend
-    this.#clock = clock
+  constructor(
+    private readonly backend: Backend,
+    private readonly clock: Clock,
+  ) {
     const { raft } = backend.tables
     const numbers = raft.get(NUMBERS_KEY)
     this.#writeAhead = new WriteAheadLog(backend.writeAhead)
@@ -92,7 +91,7 @@ export class BackendDisk implements RaftDisk {
    * Call once before the first write. After a crash, copies the write-ahead log into the tables. Throws `store_failed`.
    */
   start(log: Log): void {
-    const { path } = this.#backend.writeAhead
+    const { path } = this.backend.writeAhead
     if (!this.#usesWriteAhead)
       log.warn("no space for the write-ahead file: writes are slower until a restart", { path })
     if (this.#numbers.cycle === NO_CYCLE) return
@@ -118,20 +117,20 @@ export class BackendDisk implements RaftDisk {
     // Try the commit once more, because the first failure has released the disk's reserved space.
     if (error?.code === "store_full") error = await commit()
     // Keep the write-ahead records if the data file was replaced: the new data file may need them.
-    if (!error && !this.replacedError()) this.#backend.writeAhead.empty()
+    if (!error && !this.replacedError()) this.backend.writeAhead.empty()
     return error
   }
 
   get tables(): ReadTables {
-    return this.#backend.tables
+    return this.backend.tables
   }
 
   pin(): PinnedTables {
-    return this.#backend.pin()
+    return this.backend.pin()
   }
 
   fullDiskError(): OvlError | null {
-    return this.#backend.fullDiskError()
+    return this.backend.fullDiskError()
   }
 
   room(): DiskRoom {
@@ -143,11 +142,11 @@ export class BackendDisk implements RaftDisk {
   }
 
   replacedError(check?: FileCheck): OvlError | null {
-    return this.#backend.replacedError(check)
+    return this.backend.replacedError(check)
   }
 
   get hasStaleRows(): boolean {
-    return this.#backend.hasStaleRows
+    return this.backend.hasStaleRows
   }
 
   load(): DurableRaft {
@@ -180,18 +179,18 @@ export class BackendDisk implements RaftDisk {
   entry(index: number): Entry {
     const cached = this.#tail.get(index)
     if (cached) return cached
-    return decodeLogRow(index, this.#writeAhead.rows.get(index) ?? this.#backend.tables.log.get(logKey(index)))
+    return decodeLogRow(index, this.#writeAhead.rows.get(index) ?? this.backend.tables.log.get(logKey(index)))
   }
 
   write(batch: WriteBatch, done: (error: OvlError | null) => void): void {
     assert(!this.#isWriting, "a batch is already being written")
     this.#isWriting = true
-    const startedAt = this.#clock.monotonic()
+    const startedAt = this.clock.monotonic()
     const numbers = this.#numbersAfter(batch)
-    const isSync = this.mayBlock && isSmall(batch) && !this.#backend.isBusy
+    const isSync = this.mayBlock && isSmall(batch) && !this.backend.isBusy
     const end = (error: OvlError | null): void => {
       this.#isWriting = false
-      const tookMs = this.#clock.monotonic() - startedAt
+      const tookMs = this.clock.monotonic() - startedAt
       this.commits++
       this.totalCommitMs += tookMs
       if (error === null) this.#written(batch, numbers)
@@ -221,16 +220,16 @@ export class BackendDisk implements RaftDisk {
   }
 
   #writeSync(batch: WriteBatch, numbers: Numbers): void {
-    if (this.#tryAppend(batch, numbers)) return this.#backend.writeAhead.flushNow()
+    if (this.#tryAppend(batch, numbers)) return this.backend.writeAhead.flushNow()
     numbers.cycle = this.#nextCycle()
-    this.#backend.commitNow((tables) => this.#writeRows(tables, batch, numbers))
+    this.backend.commitNow((tables) => this.#writeRows(tables, batch, numbers))
   }
 
   async #writeAsync(batch: WriteBatch, numbers: Numbers): Promise<void> {
-    if (this.#tryAppend(batch, numbers)) return this.#backend.writeAhead.flush()
+    if (this.#tryAppend(batch, numbers)) return this.backend.writeAhead.flush()
     numbers.cycle = this.#nextCycle()
     const install = batch.installState ?? undefined
-    await this.#backend.commit((tables, pause) => this.#writeAll(tables, batch, numbers, pause), install)
+    await this.backend.commit((tables, pause) => this.#writeAll(tables, batch, numbers, pause), install)
   }
 
   /**
@@ -242,14 +241,14 @@ export class BackendDisk implements RaftDisk {
     const { resetLogTo, entries, persistent, applied, members, acknowledged } = batch
     if (!isSmall(batch) || !persistent || resetLogTo || applied || members || acknowledged) return false
     const replacesEntries = entries.length > 0 && entries[0]!.index <= this.#numbers.lastIndex
-    if (replacesEntries || this.hasStaleRows || !this.#backend.hasReserve) return false
+    if (replacesEntries || this.hasStaleRows || !this.backend.hasReserve) return false
     return this.#writeAhead.append(numbers, entries)
   }
 
   /** Ends the current cycle of the write-ahead log, and returns the cycle number that the next commit stores. */
   #nextCycle(): number {
     this.#writeAhead.endCycle()
-    return this.#usesWriteAhead ? this.#backend.writeAhead.newCycle() : NO_CYCLE
+    return this.#usesWriteAhead ? this.backend.writeAhead.newCycle() : NO_CYCLE
   }
 
   #writeAll(

@@ -29,19 +29,17 @@ type Fetch = (from: NodeId, index: number, cursor: string) => Promise<StateChunk
  * Ids in messages are Raft ids (`raftIdOf`). Every method may be called at any time, also after the store was closed.
  */
 export class DriverTransport {
-  readonly #consensus: RaftConsensus
   readonly #driver: RaftDriver
-  readonly #backend: Backend
-  readonly #log: Log
   #fetch: Fetch = () => Promise.reject(new Error("no transport is set"))
   /** The free space at the time when a fetched snapshot did not fit, and the number of offers skipped since. */
   #tooSmall: { roomBytes: number; skipped: number } | null = null
 
-  constructor(consensus: RaftConsensus, backend: Backend, log: Log) {
-    this.#consensus = consensus
+  constructor(
+    private readonly consensus: RaftConsensus,
+    private readonly backend: Backend,
+    private readonly log: Log,
+  ) {
     this.#driver = consensus.driver
-    this.#backend = backend
-    this.#log = log
     consensus.fetch = (offer) => void this.#fetchState(offer)
   }
 
@@ -52,17 +50,17 @@ export class DriverTransport {
   /** Takes a message of another server. The caller has checked the sender's certificate against `message.from`. */
   receive(message: Message): void {
     this.#driver.receive(message)
-    this.#consensus.scheduleMessage(message)
+    this.consensus.scheduleMessage(message)
   }
 
   /** Sets the function that sends messages. Messages sent before this call are lost, which Raft allows. */
   setSend(send: (messages: readonly Message[]) => void): void {
-    this.#consensus.send = send
+    this.consensus.send = send
   }
 
   /** Sets the function that is called when the slow heartbeats of an idle cluster begin or end. */
   setOnPace(onPace: (isSlow: boolean) => void): void {
-    this.#consensus.onPace = onPace
+    this.consensus.onPace = onPace
   }
 
   /** Sets the function that requests a chunk of another server's state. `cursor` is "" for the first. */
@@ -75,7 +73,7 @@ export class DriverTransport {
    * most. Throws `snapshot_expired` (not_found) if the state is no longer pinned.
    */
   snapshotChunk(index: number, cursor: string): Promise<StateChunk> {
-    const pause = () => this.#backend.endOfTurn()
+    const pause = () => this.backend.endOfTurn()
     return exportStateChunk(() => this.#pinned(index), cursor, pause)
   }
 
@@ -89,20 +87,20 @@ export class DriverTransport {
   /** Reports that Raft messages to the server `id` were lost. */
   unreachable(id: NodeId): void {
     this.#driver.unreachable(id)
-    this.#consensus.scheduleProcess()
+    this.consensus.scheduleProcess()
   }
 
   /** Reports that the leader's host reset its connection, so a new election need not wait for the timeout. */
   leaderReset(): void {
-    this.#consensus.leaderConnectionReset()
+    this.consensus.leaderConnectionReset()
   }
 
   async #fetchState(offer: SnapshotOffer): Promise<void> {
     let stage: Stage | null = null
     let roomBytes = 0
     try {
-      stage = await this.#backend.stage()
-      roomBytes = this.#backend.measureRoom().recordBytes
+      stage = await this.backend.stage()
+      roomBytes = this.backend.measureRoom().recordBytes
       if (this.#hasChance(roomBytes)) await this.#loadState(offer, stage)
       else {
         stage.discard()
@@ -110,12 +108,12 @@ export class DriverTransport {
       }
     } catch (thrown) {
       if (thrown instanceof OvlError && thrown.code === "store_full") this.#tooSmall = { roomBytes, skipped: 0 }
-      this.#log.warn("cannot fetch the store's state from another server", { error: String(thrown) })
+      this.log.warn("cannot fetch the store's state from another server", { error: String(thrown) })
       stage?.discard()
       stage = null
     }
     this.#driver.snapshotFetched(stage)
-    this.#consensus.scheduleProcess()
+    this.consensus.scheduleProcess()
   }
 
   /**
@@ -144,7 +142,7 @@ export class DriverTransport {
         return await this.#fetch(from, index, cursor)
       } catch (thrown) {
         if (attempt >= RAFT_SNAPSHOT_PIECE_ATTEMPTS_MAX) throw thrown
-        await this.#consensus.waitOneTick()
+        await this.consensus.waitOneTick()
       }
     }
   }

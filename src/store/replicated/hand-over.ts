@@ -13,19 +13,15 @@ const HAND_OVER_TICKS = 20
 const WRITE_STALL_TICKS = 100
 
 export class HandOver {
-  readonly #disks: MemberDisks
-  readonly #isReachable: (id: NodeId) => boolean
-  readonly #log: Log
-
-  constructor(disks: MemberDisks, isReachable: (id: NodeId) => boolean, log: Log) {
-    this.#disks = disks
-    this.#isReachable = isReachable
-    this.#log = log
-  }
+  constructor(
+    private readonly disks: MemberDisks,
+    private readonly isReachable: (id: NodeId) => boolean,
+    private readonly log: Log,
+  ) {}
 
   /** On a leader, returns the other reachable voter with the longest log, or null if no other voter is reachable. */
   successor(raft: Raft): NodeId | null {
-    const others = raft.configuration.voters.filter((voter) => voter !== raft.id && this.#isReachable(voter))
+    const others = raft.configuration.voters.filter((voter) => voter !== raft.id && this.isReachable(voter))
     const match = (id: NodeId): number => raft.progress(id)?.matchIndex ?? 0
     return others.reduce<NodeId | null>((best, id) => (best === null || match(id) > match(best) ? id : best), null)
   }
@@ -36,16 +32,16 @@ export class HandOver {
    */
   ifDiskStalls(raft: Raft, writeTicks: number): void {
     if (raft.role !== "leader" || writeTicks < WRITE_STALL_TICKS) return
-    if (writeTicks === WRITE_STALL_TICKS) this.#log.warn("disk write stalls: transferring leadership")
+    if (writeTicks === WRITE_STALL_TICKS) this.log.warn("disk write stalls: transferring leadership")
     const successor = this.successor(raft)
     if (successor !== null) raft.transfer(successor)
   }
 
   ifDiskIsFull(raft: Raft, tick: number): void {
     if (raft.role !== "leader" || tick % HAND_OVER_TICKS !== 0) return
-    const successor = this.#disks.betterLeader(raft)
+    const successor = this.disks.betterLeader(raft)
     if (successor === null) return
-    this.#log.warn("disk full: transferring leadership")
+    this.log.warn("disk full: transferring leadership")
     raft.transfer(successor)
   }
 }

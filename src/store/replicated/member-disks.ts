@@ -41,22 +41,20 @@ interface Follower {
 }
 
 export class MemberDisks {
-  readonly #disk: Pick<RaftDisk, "room">
-  readonly #isReachable: (id: NodeId) => boolean
   /** The followers that have answered a heartbeat of this leader. */
   readonly #followers = new Map<NodeId, Follower>()
   /** The total disk space of all admitted commands, and of the admitted commands that already have a result. */
   #admittedBytes = 0
   #settledBytes = 0
 
-  constructor(disk: Pick<RaftDisk, "room">, isReachable: (id: NodeId) => boolean) {
-    this.#disk = disk
-    this.#isReachable = isReachable
-  }
+  constructor(
+    private readonly disk: Pick<RaftDisk, "room">,
+    private readonly isReachable: (id: NodeId) => boolean,
+  ) {}
 
   /** Adds this server's free disk space to an outgoing heartbeat response. */
   annotate(message: Message): Message {
-    return message.type === "heartbeatResponse" ? { ...message, room: this.#disk.room() } : message
+    return message.type === "heartbeatResponse" ? { ...message, room: this.disk.room() } : message
   }
 
   /** Records the disk space in a follower's heartbeat response. Call after the Raft core has received the message. */
@@ -83,7 +81,7 @@ export class MemberDisks {
   tick(raft: Raft): void {
     for (const [id, follower] of this.#followers) {
       const matchIndex = raft.progress(id)?.matchIndex
-      if (matchIndex === undefined || !this.#isReachable(id)) {
+      if (matchIndex === undefined || !this.isReachable(id)) {
         this.#followers.delete(id)
         continue
       }
@@ -127,7 +125,7 @@ export class MemberDisks {
    * disk, or null if no voter could.
    */
   betterLeader(raft: Raft): NodeId | null {
-    if (!this.#disk.room().isCrowded || !this.#lacks(raft, raft.id, "keys", 0)) return null
+    if (!this.disk.room().isCrowded || !this.#lacks(raft, raft.id, "keys", 0)) return null
     if (this.#refusedByFollower(raft, "keys", 0) !== null) return null
     const able = raft.configuration.voters.filter((id) => this.#isAble(raft, id, "keys", 0))
     if (!hasMajority(raft.configuration, (id) => able.includes(id))) return null
@@ -170,7 +168,7 @@ export class MemberDisks {
 
   #lacks(raft: Raft, id: NodeId, use: Growth, bytes: number): boolean {
     const follower = this.#followers.get(id)
-    const room = id === raft.id ? this.#disk.room() : follower?.room
+    const room = id === raft.id ? this.disk.room() : follower?.room
     if (!room) return false
     // Do not subtract the commands that a stalled follower has yet to store: they say nothing about its room.
     const coveredBytes = follower && !this.#hasStalled(raft, id) ? follower.coveredBytes : this.#settledBytes

@@ -23,18 +23,17 @@ import { isMember, isVoter } from "../../raft/configuration.ts"
 const RAFT_TRANSFER_TIMEOUT_TICKS = 60
 
 export class Membership implements Replication {
-  readonly #consensus: RaftConsensus
   readonly #driver: RaftDriver
-  readonly #clock: Clock
 
-  constructor(consensus: RaftConsensus, clock: Clock) {
-    this.#consensus = consensus
+  constructor(
+    private readonly consensus: RaftConsensus,
+    private readonly clock: Clock,
+  ) {
     this.#driver = consensus.driver
-    this.#clock = clock
   }
 
   flush(): Promise<void> {
-    return this.#consensus.flush()
+    return this.consensus.flush()
   }
 
   isStalled(): boolean {
@@ -48,7 +47,7 @@ export class Membership implements Replication {
     const ids = [...members.voters, ...members.learners].sort((a, b) => a - b)
     const name = (id: NodeId): string => members.nodes.get(id) ?? id.toString(16).padStart(12, "0")
     return {
-      self: this.#consensus.nodeId,
+      self: this.consensus.nodeId,
       role: this.#role(),
       leader: lead === NONE ? null : name(lead),
       term,
@@ -57,7 +56,7 @@ export class Membership implements Replication {
       lastIndex,
       lastTerm: raft.log.term(lastIndex) ?? 0,
       logEntries: lastIndex + 1 - raft.log.firstIndex(),
-      lastContactMs: this.#consensus.lastContactMs(),
+      lastContactMs: this.consensus.lastContactMs(),
       isSlow: this.#driver.isSlow,
       members: ids.map(
         (id): ReplicationMember => ({
@@ -72,7 +71,7 @@ export class Membership implements Replication {
   }
 
   onChange(listener: () => void): () => void {
-    return this.#consensus.onChange(listener)
+    return this.consensus.onChange(listener)
   }
 
   async addLearner(nodeId: string, demotions?: number): Promise<void> {
@@ -117,7 +116,7 @@ export class Membership implements Replication {
     if (to === null) throw transferFailed("no other voter answers")
     if (!isVoter(this.#driver.members, to)) throw transferFailed(`${nodeId} has no vote`)
     this.#driver.transfer(to)
-    this.#consensus.scheduleProcess()
+    this.consensus.scheduleProcess()
     const taken = await this.#leaderOtherThan(this.#driver.self)
     if (taken !== to)
       throw transferFailed(taken === null ? "no other server took over in time" : "another server took over")
@@ -126,7 +125,7 @@ export class Membership implements Replication {
   recoverAlone(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#driver.recoverAlone((error) => (error ? reject(error) : resolve()))
-      this.#consensus.scheduleProcess()
+      this.consensus.scheduleProcess()
     })
   }
 
@@ -153,7 +152,7 @@ export class Membership implements Replication {
 
   #contactMs(id: NodeId): number | null {
     const contactAt = this.#driver.lastContact(id)
-    return contactAt === null ? null : this.#clock.monotonic() - contactAt
+    return contactAt === null ? null : this.clock.monotonic() - contactAt
   }
 
   #lag(id: NodeId): number {
@@ -178,7 +177,7 @@ export class Membership implements Replication {
       const settle = (error: OvlError | null): void => (error ? reject(error) : resolve())
       const error = this.#driver.proposeMemberChange({ type, id, nodeId }, settle)
       if (error) reject(error)
-      else this.#consensus.scheduleProcess()
+      else this.consensus.scheduleProcess()
     })
   }
 
@@ -190,8 +189,8 @@ export class Membership implements Replication {
         unlisten()
         resolve(leader)
       }
-      const cancel = this.#clock.after(RAFT_TRANSFER_TIMEOUT_TICKS * RAFT_TICK_MS, () => end(null))
-      const unlisten = this.#consensus.onChange(() => {
+      const cancel = this.clock.after(RAFT_TRANSFER_TIMEOUT_TICKS * RAFT_TICK_MS, () => end(null))
+      const unlisten = this.consensus.onChange(() => {
         const { leaderId: lead } = this.#driver.role
         if (lead !== NONE && lead !== before) end(lead)
       })

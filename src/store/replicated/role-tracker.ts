@@ -4,14 +4,11 @@ import { type NodeId, NONE } from "../../raft/types.ts"
 import type { DriverCounters, RaftRole } from "./driver-environment.ts"
 
 export class RoleTracker {
-  readonly #counters: DriverCounters
   #role: RaftRole = { isLeader: false, leaderId: NONE, term: 0 }
   /** The last leader that was known. */
   #lastLeader: NodeId = NONE
 
-  constructor(counters: DriverCounters) {
-    this.#counters = counters
-  }
+  constructor(private readonly counters: DriverCounters) {}
 
   get role(): RaftRole {
     return this.#role
@@ -23,9 +20,9 @@ export class RoleTracker {
     const isLeader = role === "leader"
     if (isLeader === before.isLeader && leader === before.leaderId && term === before.term) return null
     this.#role = { isLeader, leaderId: leader, term }
-    if (isLeader && !before.isLeader) this.#counters.electionsWon++
+    if (isLeader && !before.isLeader) this.counters.electionsWon++
     if (leader !== NONE && leader !== this.#lastLeader) {
-      this.#counters.leaderChanges++
+      this.counters.leaderChanges++
       this.#lastLeader = leader
     }
     return before

@@ -36,8 +36,6 @@ export function spaceOf({ command, bytes }: ValidatedCommand): number {
 }
 
 export class RoomEstimate {
-  readonly #backend: Pick<Backend, "measureRoom">
-  readonly #clock: Clock
   #measured: DiskRoom
   #measuredAt: number
   /** The batches with entries whose effects are not in the tables, oldest first, and the sum of their space. */
@@ -49,15 +47,16 @@ export class RoomEstimate {
   #failures = 0
   #failedAt = 0
 
-  constructor(backend: Pick<Backend, "measureRoom">, clock: Clock) {
-    this.#backend = backend
-    this.#clock = clock
+  constructor(
+    private readonly backend: Pick<Backend, "measureRoom">,
+    private readonly clock: Clock,
+  ) {
     this.#measured = backend.measureRoom()
     this.#measuredAt = clock.monotonic()
   }
 
   get(): DiskRoom {
-    const isOld = this.#clock.monotonic() - this.#measuredAt >= MEASURE_AFTER_MS
+    const isOld = this.clock.monotonic() - this.#measuredAt >= MEASURE_AFTER_MS
     const isNearEnd = this.#measured.keyBytes - this.#unappliedBytes - this.#grownBytes < NEAR_END_BYTES
     if (isOld || isNearEnd) this.#measure()
     const { keyBytes, recordBytes, isCrowded } = this.#measured
@@ -70,7 +69,7 @@ export class RoomEstimate {
    * not enough, because the first failure releases reserved space.
    */
   cannotStore(entries: WriteBatch["entries"]): boolean {
-    if (this.#failures < 2 || this.#clock.monotonic() - this.#failedAt >= RETRY_AFTER_MS) return false
+    if (this.#failures < 2 || this.clock.monotonic() - this.#failedAt >= RETRY_AFTER_MS) return false
     return entries.some(({ data }) => data.length > 0) && this.get().recordBytes < spaceOfEntries(entries)
   }
 
@@ -96,8 +95,8 @@ export class RoomEstimate {
   }
 
   #measure(): void {
-    this.#measured = this.#backend.measureRoom()
-    this.#measuredAt = this.#clock.monotonic()
+    this.#measured = this.backend.measureRoom()
+    this.#measuredAt = this.clock.monotonic()
     this.#grownBytes = 0
   }
 

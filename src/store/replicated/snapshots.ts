@@ -117,14 +117,11 @@ type Offer = MessageOf<"installSnapshot">
  * offer as if the data had come with it. Only one is fetched at a time.
  */
 export class IncomingSnapshot {
-  readonly #fetch: (offer: SnapshotOffer) => void
   #offer: Offer | null = null
   #stage: Stage | null = null
 
   /** `fetch` starts to fetch a snapshot. `fetched` must be called when that fetch ends. */
-  constructor(fetch: (offer: SnapshotOffer) => void) {
-    this.#fetch = fetch
-  }
+  constructor(private readonly fetch: (offer: SnapshotOffer) => void) {}
 
   /** The fetched state, until it is installed. */
   get stage(): Stage | null {
@@ -134,7 +131,7 @@ export class IncomingSnapshot {
   begin(offer: Offer): void {
     if (this.#offer !== null || this.#stage !== null) return
     this.#offer = offer
-    this.#fetch({ from: offer.from, index: offer.snapshot.index, term: offer.snapshot.term })
+    this.fetch({ from: offer.from, index: offer.snapshot.index, term: offer.snapshot.term })
   }
 
   /**

@@ -28,18 +28,15 @@ interface HeldProposal {
 }
 
 export class SpaceAdmission {
-  readonly #environment: Pick<DriverEnvironment, "disk" | "monotonic" | "log">
-  readonly #disks: MemberDisks
-  readonly #proposals: ProposalTracker
   #held: HeldProposal[] = []
   #heldBytes = 0
   #refusalLoggedAt = Number.NEGATIVE_INFINITY
 
-  constructor(environment: DriverEnvironment, disks: MemberDisks, proposals: ProposalTracker) {
-    this.#environment = environment
-    this.#disks = disks
-    this.#proposals = proposals
-  }
+  constructor(
+    private readonly environment: DriverEnvironment,
+    private readonly disks: MemberDisks,
+    private readonly proposals: ProposalTracker,
+  ) {}
 
   get isHolding(): boolean {
     return this.#held.length > 0
@@ -50,7 +47,7 @@ export class SpaceAdmission {
     const id = this.#refusedBy(raft, command)
     if (id === null || id === raft.id) return this.#decide(raft, members, command, settle, id)
     if (this.#heldBytes >= HELD_MAX_BYTES) return storeBusy("too many writes are waiting for a server's disk")
-    this.#held.push({ command, settle, isDue: this.#disks.awaitReport(id) })
+    this.#held.push({ command, settle, isDue: this.disks.awaitReport(id) })
     this.#heldBytes += spaceOf(command)
     return null
   }
@@ -77,31 +74,31 @@ export class SpaceAdmission {
   }
 
   #refusedBy(raft: Raft, command: ValidatedCommand): NodeId | null {
-    return command.space === "none" ? null : this.#disks.refusedBy(raft, command.space, spaceOf(command))
+    return command.space === "none" ? null : this.disks.refusedBy(raft, command.space, spaceOf(command))
   }
 
   /** `full` is the server that has no room for the command, if there is one. */
   #decide(raft: Raft, members: Members, command: ValidatedCommand, settle: Settle, full: NodeId | null) {
-    if (command.space === "none") return this.#proposals.add(command, settle)
+    if (command.space === "none") return this.proposals.add(command, settle)
     if (full !== null) {
       this.#logRefusal(command.space, members.nodes.get(full))
       return noRoom(command.space, full === raft.id)
     }
     const bytes = spaceOf(command)
     const refusal =
-      this.#environment.disk.fullDiskError() ??
-      this.#proposals.add(command, (result) => {
-        this.#disks.settled(bytes)
+      this.environment.disk.fullDiskError() ??
+      this.proposals.add(command, (result) => {
+        this.disks.settled(bytes)
         settle(result)
       })
-    if (!refusal) this.#disks.admitted(bytes)
+    if (!refusal) this.disks.admitted(bytes)
     return refusal
   }
 
   #logRefusal(refused: "keys" | "records", server: string | undefined): void {
-    const now = this.#environment.monotonic()
+    const now = this.environment.monotonic()
     if (now - this.#refusalLoggedAt < REFUSAL_LOG_MS) return
     this.#refusalLoggedAt = now
-    this.#environment.log.warn("disk full, writes refused", { refused, server })
+    this.environment.log.warn("disk full, writes refused", { refused, server })
   }
 }

@@ -24,7 +24,6 @@ const CHECKSUM_BYTES = 4
 export class WriteAheadLog {
   /** The log rows that are in the file and not in the tables, by index. */
   readonly rows = new Map<number, Uint8Array>()
-  readonly #file: WriteAheadFile
   /**
    * The file offset of the next record. It is null until a commit starts a cycle: a recovered cycle is not continued.
    */
@@ -32,9 +31,7 @@ export class WriteAheadLog {
   /** Whether `recover` dropped an incomplete last record. */
   hadTornTail = false
 
-  constructor(file: WriteAheadFile) {
-    this.#file = file
-  }
+  constructor(private readonly file: WriteAheadFile) {}
 
   /**
    * Reads the records that follow the stored Raft state into `rows`, and returns the Raft state after the last record.
@@ -43,7 +40,7 @@ export class WriteAheadLog {
   recover(stored: Numbers): Numbers {
     const { cycle } = stored
     if (cycle === NO_CYCLE) return stored
-    const bytes = this.#file.read()
+    const bytes = this.file.read()
     if (bytes.length !== WRITE_AHEAD_BYTES)
       throw this.#damaged(`is missing or has the wrong size (${bytes.length} bytes, not ${WRITE_AHEAD_BYTES})`)
     let numbers = stored
@@ -68,7 +65,7 @@ export class WriteAheadLog {
     const rows = entries.map(encodeLogRow)
     const record = encodeRecord(numbers, rows, this.#offset)
     if (this.#offset + record.length > WRITE_AHEAD_BYTES) return false
-    this.#file.write(record, this.#offset)
+    this.file.write(record, this.#offset)
     this.#offset += record.length
     for (const [at, { index }] of entries.entries()) this.rows.set(index, rows[at]!)
     return true
@@ -105,7 +102,7 @@ export class WriteAheadLog {
   }
 
   #damaged(problem: string): OvlError {
-    return new OvlError("data_corrupt", `cannot open the store: the write-ahead file ${this.#file.path} ${problem}`, {
+    return new OvlError("data_corrupt", `cannot open the store: the write-ahead file ${this.file.path} ${problem}`, {
       hint: "do not delete the file: it holds acknowledged writes. Keep a copy of the data directory; then run `ovl node rm` for this server on another one, which removes its endpoints, and `ovl down --all` here, which stops its workloads and deletes its data, and join again; or, on the only server, restore a backup",
     })
   }

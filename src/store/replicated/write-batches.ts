@@ -110,33 +110,30 @@ interface LargeCommand {
 }
 
 export class BatchPlanner {
-  readonly #disk: RaftDisk
-  readonly #state: AppliedState
-  readonly #acknowledged: AcknowledgedIndexes
   /** Set this to make the next batch flush the applied changes. */
   isFlushWanted = false
   /** Tick at which a command was last applied. */
   lastAppliedAt = 0
   #retry: Retry | null = null
 
-  constructor(disk: RaftDisk, state: AppliedState, acknowledged: AcknowledgedIndexes) {
-    this.#disk = disk
-    this.#state = state
-    this.#acknowledged = acknowledged
-  }
+  constructor(
+    private readonly disk: RaftDisk,
+    private readonly state: AppliedState,
+    private readonly acknowledged: AcknowledgedIndexes,
+  ) {}
 
   /**
    * Returns the next batch, or null if nothing has to be written. `stage` is the state of a snapshot that the Raft core
    * has accepted. Log entries after `replicatedIndex` are never deleted merely to free disk space.
    */
   next(raft: Raft, stage: Stage | null, tick: number, replicatedIndex: number): BatchInProgress | null {
-    if (stage) return this.#state.hasUnflushed ? this.flush(null) : this.#install(raft, stage)
-    const { largeEntry } = this.#state
-    const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index, replicatedIndex)
+    if (stage) return this.state.hasUnflushed ? this.flush(null) : this.#install(raft, stage)
+    const { largeEntry } = this.state
+    const compactTo = compactionIndex(this.disk, this.state.flushedEntry.index, replicatedIndex)
     if (this.#retry) return this.#nextAfterFullDisk(raft, this.#retry, tick, compactTo)
     const flushes = largeEntry !== null || this.#isFlushDue(tick)
-    const acknowledged = this.#acknowledged.takeUnsaved(flushes || this.isFlushWanted)
-    if (!raft.needsWrite && !flushes && !acknowledged && compactTo === 0 && !this.#disk.hasStaleRows) return null
+    const acknowledged = this.acknowledged.takeUnsaved(flushes || this.isFlushWanted)
+    if (!raft.needsWrite && !flushes && !acknowledged && compactTo === 0 && !this.disk.hasStaleRows) return null
     const { entries, state: persistent } = raft.beginWrite()
     const batch = writeBatch({ entries, persistent, acknowledged, compactTo })
     if (!flushes) return { batch, hasCoreWrite: true }
@@ -151,10 +148,10 @@ export class BatchPlanner {
 
   /** Records that a batch has found no disk space, and schedules the next attempt to write the applied changes. */
   failed({ isUpkeep }: BatchInProgress, tick: number): void {
-    this.#state.flushFailed()
+    this.state.flushFailed()
     if (this.#retry && !isUpkeep) return
     const waitTicks = this.#retry ? Math.min(RETRY_MAX_TICKS, 2 * this.#retry.waitTicks || DISK_FULL_RETRY_TICKS) : 0
-    const { memtables, largeEntry } = this.#state
+    const { memtables, largeEntry } = this.state
     this.#retry = { failedAt: tick, waitTicks, memtableBytes: memtables.bytes, largeEntry, isCompacted: false }
   }
 
@@ -171,7 +168,7 @@ export class BatchPlanner {
    * each flush, because LMDB reuses a page only two commits after freeing it.
    */
   #nextAfterFullDisk(raft: Raft, retry: Retry, tick: number, compactTo: number): BatchInProgress | null {
-    if (retry.isCompacted) return { ...this.flush(this.#state.largeEntry), isUpkeep: true }
+    if (retry.isCompacted) return { ...this.flush(this.state.largeEntry), isUpkeep: true }
     if (this.#isRetryDue(retry, tick)) return { batch: writeBatch({ compactTo }), isUpkeep: true }
     if (!raft.needsWrite) return null
     const { entries, state: persistent } = raft.beginWrite()
@@ -182,9 +179,9 @@ export class BatchPlanner {
     const waited = tick - retry.failedAt
     if (waited >= retry.waitTicks) return true
     if (waited < DISK_FULL_RETRY_TICKS) return false
-    const { memtables, largeEntry } = this.#state
+    const { memtables, largeEntry } = this.state
     const mayDelete = memtables.bytes < retry.memtableBytes || largeEntry?.index !== retry.largeEntry?.index
-    return mayDelete || this.#disk.room().keyBytes > 0
+    return mayDelete || this.disk.room().keyBytes > 0
   }
 
   /**
@@ -192,19 +189,19 @@ export class BatchPlanner {
    * such batch makes this server the only voter.
    */
   nextForRecovery(self: NodeId, term: number, onApplied: (entries: AppliedEntry[]) => void): BatchInProgress {
-    const state = this.#state
-    while (!state.largeEntry && state.applied.index < this.#disk.lastIndex())
-      onApplied(state.apply(this.#disk.lastIndex(), "skip"))
+    const state = this.state
+    while (!state.largeEntry && state.applied.index < this.disk.lastIndex())
+      onApplied(state.apply(this.disk.lastIndex(), "skip"))
     if (state.largeEntry) return this.flush(state.largeEntry)
-    return { batch: recoveryBatch(self, term, this.#disk, state), isRecovery: true }
+    return { batch: recoveryBatch(self, term, this.disk, state), isRecovery: true }
   }
 
   /** Returns a batch that writes the changes that are applied only in memory, then applies `largeEntry` on disk. */
   flush(largeEntry: Entry | null, batch: WriteBatch = writeBatch({})): BatchInProgress {
-    const flushed = { ...batch, ...this.#state.beginFlush() }
+    const flushed = { ...batch, ...this.state.beginFlush() }
     if (largeEntry === null) return { batch: flushed }
     const large: LargeCommand = { entry: largeEntry, result: null }
-    const largeCommand = this.#state.largeCommand(largeEntry, (result) => {
+    const largeCommand = this.state.largeCommand(largeEntry, (result) => {
       large.result = result
     })
     const applied = { index: largeEntry.index, term: largeEntry.term }
@@ -216,10 +213,10 @@ export class BatchPlanner {
    * while. Too many unflushed entries would delay a restart after a crash, and keep the log from being compacted.
    */
   #isFlushDue(tick: number): boolean {
-    if (!this.#state.hasUnflushed) return false
+    if (!this.state.hasUnflushed) return false
     // On a nearly full disk, flush at once: a deletion frees space only when it is flushed.
-    if (this.#disk.room().keyBytes < KEY_ROOM_MIN_BYTES) return true
-    return this.#state.hasMuchUnflushed || this.isFlushWanted || tick - this.lastAppliedAt >= MEMTABLE_FLUSH_TICKS
+    if (this.disk.room().keyBytes < KEY_ROOM_MIN_BYTES) return true
+    return this.state.hasMuchUnflushed || this.isFlushWanted || tick - this.lastAppliedAt >= MEMTABLE_FLUSH_TICKS
   }
 
   /** Returns the batch that replaces this server's state and log with the fetched snapshot. */

@@ -124,11 +124,8 @@ class SnapshotCheck {
   #lastKey = ""
   #keys = 0
   #bytes = 0
-  readonly #onEntry: (entry: Entry) => void
 
-  constructor(onEntry: (entry: Entry) => void = () => {}) {
-    this.#onEntry = onEntry
-  }
+  constructor(private readonly onEntry: (entry: Entry) => void = () => {}) {}
 
   push(bytes: Uint8Array): void {
     this.#bytes += bytes.length
@@ -197,7 +194,7 @@ class SnapshotCheck {
     if (lease !== null && !this.#sessions.has(lease)) throw snapshotInvalid("the session of a key is missing")
     this.#lastKey = key
     this.#keys++
-    this.#onEntry(entry)
+    this.onEntry(entry)
   }
 
   #end(totals: SnapshotTotals): void {

@@ -25,11 +25,7 @@ interface Head {
 }
 
 export class RestoreChunks {
-  readonly #table: Table
-
-  constructor(table: Table) {
-    this.#table = table
-  }
+  constructor(private readonly table: Table) {}
 
   /** Returns the total size of the pieces of the restore with this id. */
   bytesOf(id: string): number {
@@ -49,10 +45,10 @@ export class RestoreChunks {
     }
     if (head?.id !== id) return false
     const key = PIECE_PREFIX + counterKey(offset)
-    if (offset !== head.bytes) return this.#table.get(key)?.length === bytes.length
+    if (offset !== head.bytes) return this.table.get(key)?.length === bytes.length
     if (head.pieces >= RESTORE_PIECES_MAX || bytes.length === 0) return false
-    this.#table.put(key, bytes)
-    this.#table.put(HEAD_KEY, encodeHead({ id, pieces: head.pieces + 1, bytes: offset + bytes.length }))
+    this.table.put(key, bytes)
+    this.table.put(HEAD_KEY, encodeHead({ id, pieces: head.pieces + 1, bytes: offset + bytes.length }))
     return true
   }
 
@@ -60,7 +56,7 @@ export class RestoreChunks {
   *read(): Generator<Uint8Array> {
     let from = PIECE_PREFIX
     for (;;) {
-      const [row] = this.#table.page(from, PIECES_END, 1)
+      const [row] = this.table.page(from, PIECES_END, 1)
       if (!row) return
       yield row.value
       from = `${row.key}\0`
@@ -69,17 +65,17 @@ export class RestoreChunks {
 
   /** Deletes all pieces; yields after every DELETE_SLICE_KEYS. */
   *drop(): Generator<void, void> {
-    this.#table.delete(HEAD_KEY)
+    this.table.delete(HEAD_KEY)
     for (;;) {
-      const keys = this.#table.pageKeys(PIECE_PREFIX, PIECES_END, DELETE_SLICE_KEYS)
-      for (const key of keys) this.#table.delete(key)
+      const keys = this.table.pageKeys(PIECE_PREFIX, PIECES_END, DELETE_SLICE_KEYS)
+      for (const key of keys) this.table.delete(key)
       if (keys.length < DELETE_SLICE_KEYS) return
       yield
     }
   }
 
   #head(): Head | null {
-    const row = this.#table.get(HEAD_KEY)
+    const row = this.table.get(HEAD_KEY)
     return row ? (JSON.parse(new TextDecoder().decode(row)) as Head) : null
   }
 }

@@ -34,9 +34,6 @@ interface Entry {
 }
 
 export class LocalContainers {
-  readonly #api: DockerApi
-  readonly #origins: Pick<LabelOrigins, "learn" | "of">
-  readonly #log: Log
   readonly #entries = new Map<string, Entry>()
   /** Indexes of the containers: by `<network id>/<name>`, by their namespace's file name, and by Docker's endpoint. */
   readonly #byName = new RecordIndex<Entry>()
@@ -51,16 +48,16 @@ export class LocalContainers {
   /** True once the inspection of each running container has been tried. */
   isLoaded = false
 
-  constructor(api: DockerApi, origins: Pick<LabelOrigins, "learn" | "of">, log: Log) {
-    this.#origins = origins
-    this.#api = api
-    this.#log = log
-  }
+  constructor(
+    private readonly api: DockerApi,
+    private readonly origins: Pick<LabelOrigins, "learn" | "of">,
+    private readonly log: Log,
+  ) {}
 
   /** Inspects all running containers. Call when events may have been missed. Never rejects. */
   async load(): Promise<void> {
     await this.#retrying(async () => {
-      const running = (await this.#api.containers()).filter(({ State }) => ["running", "paused"].includes(State))
+      const running = (await this.api.containers()).filter(({ State }) => ["running", "paused"].includes(State))
       // A container that Docker cannot show, such as one that hangs, must not hold back the others.
       for (const id of new Set([...this.#entries.keys(), ...running.map(({ Id }) => Id)]))
         await this.#inspect(id).catch(() => void this.refresh(id))
@@ -148,11 +145,11 @@ export class LocalContainers {
 
   /** Repeats `read` until it succeeds or the event stream ends. The next event stream loads everything again. */
   async #retrying(read: () => Promise<void>): Promise<void> {
-    while (this.#api.hasEventStream) {
+    while (this.api.hasEventStream) {
       try {
         return await read()
       } catch (error) {
-        this.#log.debug("cannot inspect Docker's containers, will retry", { why: messageOf(error) })
+        this.log.debug("cannot inspect Docker's containers, will retry", { why: messageOf(error) })
         await Bun.sleep(RETRY_MS)
       }
     }
@@ -160,8 +157,8 @@ export class LocalContainers {
 
   #inspect(id: string): Promise<void> {
     return this.#inspections.run(id, async () => {
-      const container = await this.#api.container(id).catch(nullIfNotFound)
-      if (container) await this.#origins.learn(this.#api, container)
+      const container = await this.api.container(id).catch(nullIfNotFound)
+      if (container) await this.origins.learn(this.api, container)
       const entry = container?.State.Running ? await this.#entryOf(container) : null
       const former = this.#entries.get(id)
       if (former) this.#index("remove", former)
@@ -194,7 +191,7 @@ export class LocalContainers {
       if (network === DEFAULT_NETWORK || shown.EndpointID === "") continue
       const { isOvl, isOfSwarm, internal } = await this.#network(shown.NetworkID)
       if (isOvl && fileLinks === undefined)
-        fileLinks = await composeLinks(container.Config?.Labels ?? {}, this.#origins.of(container.Id).ownKeys)
+        fileLinks = await composeLinks(container.Config?.Labels ?? {}, this.origins.of(container.Id).ownKeys)
       const linksOfDocker = new Map(shown.Links?.map(parseLink))
       attachments.push({
         dockerNetwork: shown.NetworkID,
@@ -216,7 +213,7 @@ export class LocalContainers {
   async #network(id: string) {
     const known = this.#networks.get(id)
     if (known) return known
-    const { Driver, Internal } = await this.#api.network(id)
+    const { Driver, Internal } = await this.api.network(id)
     const facts = { isOvl: Driver === DRIVER, isOfSwarm: Driver === "overlay", internal: Internal ?? false }
     if (this.#networks.size >= CACHED_NETWORKS_MAX) this.#networks.clear()
     this.#networks.set(id, facts)

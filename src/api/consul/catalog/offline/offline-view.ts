@@ -29,22 +29,20 @@ const withIndexes = (check: CheckJson): Check => ({ ...check, ...NO_INDEXES })
 type Node = Pick<LocalNode, "id" | "clusterState" | "findings">
 
 export class OfflineView {
-  readonly #node: Node
   readonly #own: OwnServices
-  readonly #registered: readonly HealthJson[]
-  readonly #silent: ReadonlySet<string>
 
   /** `silent` has the ids of the nodes whose daemon does not answer this node. */
-  constructor(node: Node, registered: readonly HealthJson[], silent: ReadonlySet<string>) {
-    this.#node = node
-    this.#registered = registered
-    this.#silent = silent
+  constructor(
+    private readonly node: Node,
+    private readonly registered: readonly HealthJson[],
+    private readonly silent: ReadonlySet<string>,
+  ) {
     this.#own = new OwnServices({ get: () => undefined }, node.clusterState, node.findings)
     this.#own.applyBatch(snapshotOf(node.clusterState, null))
   }
 
   select(scope: Scope): CatalogPart {
-    const registered = scope.tenant === DEFAULT_TENANT ? this.#registered : []
+    const registered = scope.tenant === DEFAULT_TENANT ? this.registered : []
     const all = this.#nodes(registered)
     const named = scope.of === "node" ? all.get(foldName(scope.name)) : undefined
     const isInScope = ({ node, service }: Instance) =>
@@ -64,7 +62,7 @@ export class OfflineView {
 
   /** Returns the cluster's nodes, and the external nodes that have instances, by their folded names. */
   #nodes(registered: readonly HealthJson[]): Map<string, ListedNode> {
-    const { id: self, clusterState } = this.#node
+    const { id: self, clusterState } = this.node
     const nodes = new Map<string, ListedNode>()
     for (const { Node: json, Checks } of registered)
       nodes.set(foldName(json.Node), { id: json.ID, json, checks: Checks.filter(({ ServiceID }) => ServiceID === "") })
@@ -79,7 +77,7 @@ export class OfflineView {
   }
 
   async #instances(scope: Scope, nodes: Map<string, ListedNode>, registered: readonly HealthJson[]) {
-    const { id, clusterState } = this.#node
+    const { id, clusterState } = this.node
     const listed = ({ name }: Pick<NodeRecord, "name">) => nodes.get(foldName(name))!
     const byId = new Map(members(clusterState).map((record) => [record.id, listed(record)]))
     const host = clusterState.get("nodes", id)
@@ -105,7 +103,7 @@ export class OfflineView {
    * health, because a host's containers may outlive its daemon.
    */
   #avoidingSilent(instances: Instance[]): Instance[] {
-    const isSilent = ({ node }: Instance) => this.#silent.has(node.id)
+    const isSilent = ({ node }: Instance) => this.silent.has(node.id)
     const passes = ({ node, checks }: Instance) => worstStatus([...node.checks, ...checks]) === "passing"
     const served = new Set(instances.flatMap((each) => (passes(each) && !isSilent(each) ? each.service.Service : [])))
     return instances.map((each) => {
