@@ -50,6 +50,7 @@ export function creationOf(network: NetworkRecord): NetworkCreation {
   }
 }
 
+/** Labels keep the options that Docker was given, because Compose refuses a network whose options differ. */
 function optionsOf(network: NetworkRecord): Record<string, string> {
   return isCreatedByDocker(network)
     ? optionsInLabels(OPTION_LABELS.driver, network.labels)
