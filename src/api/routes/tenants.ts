@@ -6,12 +6,12 @@ import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { foldName } from "../../model/names.ts"
-import { membersServing } from "../../model/nodes/members.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import {
   ALL_TENANTS,
   DEFAULT_TENANT,
   mayServe,
+  membersServing,
   quotasSchema,
   type StoredUsage,
   type TenantRecord,

@@ -1,9 +1,9 @@
 /** Warns of routes by a node that may reach another place than their user expects. */
 import { bareIp, parseSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { membersServing } from "../nodes/members.ts"
 import { candidateAddresses, isPrivateAddress } from "../nodes/node-addresses.ts"
 import { containsAny } from "../services/selector.ts"
+import { membersServing } from "../tenants/tenant.ts"
 import type { RouteRecord } from "./route.ts"
 import { titleOf } from "./view.ts"
 import { newProblem, type Problem } from "../problem.ts"

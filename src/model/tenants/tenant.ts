@@ -1,6 +1,8 @@
 /** A tenant owns networks with all that is on them, and the keys below `tenants/<name>/`. `default` has no record. */
 import * as z from "zod"
 import { DEFAULT_TENANT, TENANT_PATTERN, TENANT_RULE } from "../name-rule.ts"
+import { memberNodes } from "../nodes/members.ts"
+import type { NodeRecord } from "../nodes/node.ts"
 import type { Problem } from "../problem.ts"
 
 export { ALL_TENANTS, DEFAULT_TENANT, qualifiedName, tenantField, tenantOf } from "../name-rule.ts"
@@ -89,4 +91,9 @@ export function problemOfTenant(problem: Problem, tenant: string = DEFAULT_TENAN
  */
 export function commandIn(tenant: string | undefined, words: string): string {
   return tenant === undefined || tenant === DEFAULT_TENANT ? `ovl ${words}` : `ovl --tenant ${tenant} ${words}`
+}
+
+/** The members that may have endpoints of a tenant. */
+export function membersServing(nodes: ReadonlyMap<string, NodeRecord>, tenant: string): NodeRecord[] {
+  return memberNodes(nodes).filter((node) => mayServe(node, tenant))
 }
