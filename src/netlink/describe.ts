@@ -108,12 +108,8 @@ function describeChange(message: ReceivedMessage, link: Link, newName: string): 
 
 /** Renders the bridge port flags in a request, by the names of `BridgePort`. */
 function describePort(message: ReceivedMessage): string {
-  const attributes = attributesAfter(message, 16)
-  let text = ""
-  while (attributes.next()) {
-    if (attributes.type === IFLA_PROTINFO) text += formatPortFlags(attributes.nested())
-  }
-  return text
+  const port = attributesAfter(message, 16).find(IFLA_PROTINFO)
+  return port ? formatPortFlags(port.nested()) : ""
 }
 
 function firstName(message: ReceivedMessage): string {

@@ -134,13 +134,8 @@ export function decodeLink(message: ReceivedMessage): Link {
 }
 
 function hasIpv6(families: AttributeReader, view: DataView): boolean {
-  while (families.next()) {
-    if (families.type !== AF_INET6) continue
-    const inet6 = families.nested()
-    while (inet6.next())
-      if (inet6.type === IFLA_INET6_CONF) return view.getInt32(inet6.start + 4 * DEVCONF_DISABLE_IPV6, true) === 0
-  }
-  return false
+  const settings = families.find(AF_INET6)?.nested().find(IFLA_INET6_CONF)
+  return settings ? view.getInt32(settings.start + 4 * DEVCONF_DISABLE_IPV6, true) === 0 : false
 }
 
 function decodeAttribute(link: Link, attribute: AttributeReader): void {
@@ -199,7 +194,7 @@ function decodeInfo(link: Link, info: AttributeReader): void {
 }
 
 function decodeTun(link: Link, data: AttributeReader): void {
-  while (data.next()) if (data.type === IFLA_TUN_VNET_HDR && data.u8() === 1) link.vnetHeader = true
+  if (data.find(IFLA_TUN_VNET_HDR)?.u8() === 1) link.vnetHeader = true
 }
 
 /**

@@ -201,6 +201,12 @@ export class AttributeReader {
     return true
   }
 
+  /** Moves to the next attribute of this type. Returns null if the range has no further one. */
+  find(type: number): this | null {
+    while (this.next()) if (this.type === type) return this
+    return null
+  }
+
   private need(length: number): void {
     if (this.end - this.start < length) throw malformed(`attribute ${this.type} of ${this.end - this.start} bytes`)
   }

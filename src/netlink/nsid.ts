@@ -31,9 +31,6 @@ export function add(target: RequestTarget, namespace: number): void {
 
 /** Decodes an RTM_NEWNSID message; null for "not assigned" (-1). */
 export function decodeNsid(message: ReceivedMessage): number | null {
-  const attributes = attributesAfter(message, RTGENMSG_BYTES)
-  while (attributes.next()) {
-    if (attributes.type === NETNSA_NSID) return attributes.i32() < 0 ? null : attributes.i32()
-  }
-  return null
+  const nsid = attributesAfter(message, RTGENMSG_BYTES).find(NETNSA_NSID)?.i32() ?? -1
+  return nsid < 0 ? null : nsid
 }

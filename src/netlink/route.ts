@@ -236,8 +236,7 @@ export function decodeRoute(message: ReceivedMessage): KernelRoute | null {
 }
 
 function mtuOf(metrics: AttributeReader): number | undefined {
-  while (metrics.next()) if (metrics.type === RTAX_MTU) return metrics.u32()
-  return undefined
+  return metrics.find(RTAX_MTU)?.u32()
 }
 
 /** The size of `struct rtnexthop` (length, flags, hops, interface index), which its attributes follow. */
@@ -249,8 +248,7 @@ function decodePaths({ bytes, view }: ReceivedMessage, start: number, end: numbe
     const length = view.getUint16(at, true)
     if (length < RTNEXTHOP_BYTES) break
     const attributes = new AttributeReader(bytes, view).setRange(at + RTNEXTHOP_BYTES, at + length)
-    let via: string | null = null
-    while (attributes.next()) if (attributes.type === RTA_GATEWAY) via = attributes.address()
+    const via = attributes.find(RTA_GATEWAY)?.address() ?? null
     paths.push({ via, index: view.getInt32(at + 4, true) })
     at += (length + 3) & ~3
   }
@@ -321,10 +319,8 @@ function decodeLookup(message: ReceivedMessage): RouteLookup | null {
     if (attributes.type === RTA_OIF) index = attributes.u32()
     else if (attributes.type === RTA_GATEWAY) via = attributes.address()
     else if (attributes.type === RTA_PREFSRC) source = attributes.address()
-    else if (attributes.type === RTA_METRICS) {
-      const metrics = attributes.nested()
-      while (metrics.next()) if (metrics.type === RTAX_MTU) mtu = metrics.u32()
-    } else if (attributes.type === RTA_CACHEINFO) {
+    else if (attributes.type === RTA_METRICS) mtu = mtuOf(attributes.nested()) ?? null
+    else if (attributes.type === RTA_CACHEINFO) {
       learned = message.view.getInt32(attributes.start + EXPIRES_OFFSET, true) !== 0
     }
   }

@@ -75,13 +75,10 @@ export function unaccepted(port: number): WaitingConnection[] {
     const { view, start } = message
     // A connection gets its inode from accept(2). It has sent nothing before, so its idle time is its age.
     if (view.getUint32(start + MESSAGE.inode, true) !== 0) return null
-    const attributes = attributesAfter(message, MESSAGE.bytes)
-    while (attributes.next()) {
-      if (attributes.type !== INET_DIAG_INFO) continue
-      const ageMs = view.getUint32(attributes.start + LAST_DATA_SENT_AT, true)
-      return { id: view.getBigUint64(start + MESSAGE.cookie, true).toString(), ageMs }
-    }
-    return null
+    const info = attributesAfter(message, MESSAGE.bytes).find(INET_DIAG_INFO)
+    if (!info) return null
+    const ageMs = view.getUint32(info.start + LAST_DATA_SENT_AT, true)
+    return { id: view.getBigUint64(start + MESSAGE.cookie, true).toString(), ageMs }
   })
 }
 
@@ -120,7 +117,5 @@ function decode(message: ReceivedMessage): ListeningPort {
 }
 
 function isIpv6Only(message: ReceivedMessage): boolean {
-  const attributes = attributesAfter(message, MESSAGE.bytes)
-  while (attributes.next()) if (attributes.type === INET_DIAG_SKV6ONLY) return message.bytes[attributes.start] === 1
-  return false
+  return attributesAfter(message, MESSAGE.bytes).find(INET_DIAG_SKV6ONLY)?.u8() === 1
 }

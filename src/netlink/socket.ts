@@ -303,9 +303,7 @@ function extendedText(bytes: Uint8Array, view: DataView, at: number, length: num
     const requestBytes = (flags & NLM_F_CAPPED) !== 0 ? NLMSG_HEADER_BYTES : (view.getUint32(start, true) + 3) & ~3
     start += requestBytes
   }
-  const reader = new AttributeReader(bytes, view).setRange(start, limit)
-  while (reader.next()) if (reader.type === NLMSGERR_ATTR_MSG) return reader.string()
-  return ""
+  return new AttributeReader(bytes, view).setRange(start, limit).find(NLMSGERR_ATTR_MSG)?.string() ?? ""
 }
 
 /** The message with this index among consecutive messages. */

@@ -37,7 +37,7 @@ function decode(message: ReceivedMessage): PacketCounts {
   const { view, start } = message
   const reader = attributesAfter(message, HEADER_BYTES)
   // The filter in the header admits only one attribute, which padding may precede.
-  while (reader.next() && reader.type !== IFLA_STATS_LINK_64);
+  reader.find(IFLA_STATS_LINK_64)
   const at = (offset: number) => Number(view.getBigUint64(reader.start + offset, true))
   return {
     index: view.getUint32(start + 4, true),

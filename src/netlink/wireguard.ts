@@ -50,7 +50,7 @@ export function familyId(socket: QuerySocket, name: string): number | null {
   }
   const decode = (message: ReceivedMessage) => {
     const attributes = attributesAfter(message, GENL_HEADER_BYTES)
-    while (attributes.next()) if (attributes.type === CTRL_ATTR.familyId) return attributes.u16()
+    if (attributes.find(CTRL_ATTR.familyId)) return attributes.u16()
     throw malformed("a family without its id")
   }
   return nullOnErrno(["ENOENT"], () => socket.get(GENL_ID_CTRL, build, decode))
