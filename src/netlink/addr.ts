@@ -18,7 +18,7 @@ import {
 } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
-import { addressBytes, splitPrefix } from "./address-bytes.ts"
+import { addressFamily, splitPrefix } from "./address-bytes.ts"
 
 /** The size of `struct ifaddrmsg`. */
 const IFADDRMSG_BYTES = 8
@@ -46,7 +46,7 @@ export interface Address {
 function put(target: RequestTarget, type: number, flags: number, spec: AddressSpec): void {
   const { address, length } = splitPrefix(spec.address)
   const writer = target.begin(type, flags)
-  writer.u8(addressBytes(address) === 4 ? AF_INET : AF_INET6)
+  writer.u8(addressFamily(address))
   writer.u8(length)
   writer.u8(spec.nodad === true ? IFA_F_NODAD : 0)
   writer.u8(RT_SCOPE_UNIVERSE)

@@ -5,6 +5,7 @@
 import { AssertionError, assert } from "../base/assert.ts"
 import { setUint64 } from "../base/bytes.ts"
 import { ipText, parseIp } from "../model/addresses/ip.ts"
+import { AF_INET, AF_INET6 } from "./constants.ts"
 
 const HEX: string[] = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"))
 
@@ -40,6 +41,11 @@ export function readMac(bytes: Uint8Array, offset: number): string {
 /** Length in bytes: 4 for `10.65.10.2`, 16 for anything with a colon. */
 export function addressBytes(text: string): 4 | 16 {
   return text.includes(":") ? 16 : 4
+}
+
+/** `AF_INET` or `AF_INET6`, by the form of an address or a prefix. */
+export function addressFamily(text: string): number {
+  return addressBytes(text) === 4 ? AF_INET : AF_INET6
 }
 
 /** Writes an IPv4 or IPv6 address at `offset` and returns its length in bytes. */

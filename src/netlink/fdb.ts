@@ -58,18 +58,20 @@ const STATES: Record<"permanent" | "static", number> = {
   static: NUD_NOARP | NUD_REACHABLE,
 }
 
+function put(target: RequestTarget, type: number, flags: number, row: FdbSpec, state: number): void {
+  const writer = target.begin(type, flags)
+  putNdmsg(writer, AF_BRIDGE, row.index, state, row.on === "master" ? NTF_MASTER : NTF_SELF)
+  writer.attributeMac(NDA_LLADDR, row.mac)
+  if (row.dst !== undefined) writer.attributeAddress(NDA_DST, row.dst)
+  target.end()
+}
+
 /**
  * Writes an FDB entry and replaces an existing entry, even a learned one. For the all-zero MAC on a vxlan device it
  * sets the only flood destination.
  */
 export function replace(target: RequestTarget, row: FdbSpec): void {
-  const writer = target.begin(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE)
-  const onMaster = row.on === "master"
-  const state = STATES[onMaster ? "static" : "permanent"]
-  putNdmsg(writer, AF_BRIDGE, row.index, state, onMaster ? NTF_MASTER : NTF_SELF)
-  writer.attributeMac(NDA_LLADDR, row.mac)
-  if (row.dst !== undefined) writer.attributeAddress(NDA_DST, row.dst)
-  target.end()
+  put(target, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, row, row.on === "master" ? STATES.static : STATES.permanent)
 }
 
 /**
@@ -77,20 +79,12 @@ export function replace(target: RequestTarget, row: FdbSpec): void {
  * FDB entry. Existing destinations are kept.
  */
 export function append(target: RequestTarget, row: { index: number; mac: string; dst: string }): void {
-  const writer = target.begin(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_APPEND)
-  putNdmsg(writer, AF_BRIDGE, row.index, STATES.permanent, NTF_SELF)
-  writer.attributeMac(NDA_LLADDR, row.mac)
-  writer.attributeAddress(NDA_DST, row.dst)
-  target.end()
+  put(target, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_APPEND, row, STATES.permanent)
 }
 
 /** Removes an FDB entry. Fails with ENOENT if it does not exist. */
-export function del(target: RequestTarget, row: { index: number; mac: string; dst?: string; on?: FdbTable }): void {
-  const writer = target.begin(RTM_DELNEIGH, 0)
-  putNdmsg(writer, AF_BRIDGE, row.index, STATES.permanent, row.on === "master" ? NTF_MASTER : NTF_SELF)
-  writer.attributeMac(NDA_LLADDR, row.mac)
-  if (row.dst !== undefined) writer.attributeAddress(NDA_DST, row.dst)
-  target.end()
+export function del(target: RequestTarget, row: FdbSpec): void {
+  put(target, RTM_DELNEIGH, 0, row, STATES.permanent)
 }
 
 /** Returns the bridge's FDB entry for a MAC, whichever port it leads to, or null. `index` is any port of the bridge. */

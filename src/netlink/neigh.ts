@@ -24,7 +24,7 @@ import {
 } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
-import { addressBytes } from "./address-bytes.ts"
+import { addressFamily } from "./address-bytes.ts"
 
 /** The size of `struct ndmsg`. */
 export const NDMSG_BYTES = 12
@@ -50,6 +50,8 @@ export interface NeighbourSpec {
   mac: string
 }
 
+type Row = Pick<NeighbourSpec, "index" | "ip">
+
 export interface Neighbour {
   index: number
   ip: string
@@ -67,49 +69,36 @@ export function putNdmsg(writer: MessageWriter, family: number, index: number, s
   writer.u8(0)
 }
 
-function familyOf(ip: string): number {
-  return addressBytes(ip) === 4 ? AF_INET : AF_INET6
+function put(target: RequestTarget, type: number, flags: number, row: Row & { mac?: string }, ndmFlags = 0): void {
+  const writer = target.begin(type, flags)
+  putNdmsg(writer, addressFamily(row.ip), row.index, ndmFlags === NTF_USE ? 0 : NUD_PERMANENT, ndmFlags)
+  writer.attributeAddress(NDA_DST, row.ip)
+  if (row.mac !== undefined) writer.attributeMac(NDA_LLADDR, row.mac)
+  target.end()
 }
 
 /** Writes a permanent neighbour entry, replacing an existing entry. */
 export function replace(target: RequestTarget, row: NeighbourSpec): void {
-  const writer = target.begin(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE)
-  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, 0)
-  writer.attributeAddress(NDA_DST, row.ip)
-  writer.attributeMac(NDA_LLADDR, row.mac)
-  target.end()
+  put(target, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, row)
 }
 
 /** Makes the kernel resolve an existing entry again, as a packet to its address would. */
-export function resolve(target: RequestTarget, row: { index: number; ip: string }): void {
-  const writer = target.begin(RTM_NEWNEIGH, 0)
-  putNdmsg(writer, familyOf(row.ip), row.index, 0, NTF_USE)
-  writer.attributeAddress(NDA_DST, row.ip)
-  target.end()
+export function resolve(target: RequestTarget, { index, ip }: Row): void {
+  put(target, RTM_NEWNEIGH, 0, { index, ip }, NTF_USE)
 }
 
 /** Deletes a neighbour entry. Fails with ENOENT if it does not exist. */
-export function del(target: RequestTarget, row: { index: number; ip: string }): void {
-  const writer = target.begin(RTM_DELNEIGH, 0)
-  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, 0)
-  writer.attributeAddress(NDA_DST, row.ip)
-  target.end()
+export function del(target: RequestTarget, { index, ip }: Row): void {
+  put(target, RTM_DELNEIGH, 0, { index, ip })
 }
 
 /** Makes the interface answer ARP or neighbour solicitations for the address, like `ip neighbour add proxy`. */
-export function addProxied(target: RequestTarget, row: { index: number; ip: string }): void {
-  putProxied(target, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, row)
+export function addProxied(target: RequestTarget, { index, ip }: Row): void {
+  put(target, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, { index, ip }, NTF_PROXY)
 }
 
-export function delProxied(target: RequestTarget, row: { index: number; ip: string }): void {
-  putProxied(target, RTM_DELNEIGH, 0, row)
-}
-
-function putProxied(target: RequestTarget, type: number, flags: number, row: { index: number; ip: string }): void {
-  const writer = target.begin(type, flags)
-  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, NTF_PROXY)
-  writer.attributeAddress(NDA_DST, row.ip)
-  target.end()
+export function delProxied(target: RequestTarget, { index, ip }: Row): void {
+  put(target, RTM_DELNEIGH, 0, { index, ip }, NTF_PROXY)
 }
 
 export function listProxied(socket: QuerySocket, index: number): string[] {

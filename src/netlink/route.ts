@@ -32,7 +32,7 @@ import {
 } from "./constants.ts"
 import { AttributeReader, attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
-import { addressBytes, splitPrefix } from "./address-bytes.ts"
+import { addressBytes, addressFamily, splitPrefix } from "./address-bytes.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 
 /** The size of `struct rtmsg`. */
@@ -100,8 +100,8 @@ export interface KernelRoute {
 }
 
 function routeFamily(spec: RouteSpec): number {
-  if (spec.dst !== "default") return addressBytes(splitPrefix(spec.dst).address) === 4 ? AF_INET : AF_INET6
-  if (spec.via !== undefined) return addressBytes(spec.via) === 4 ? AF_INET : AF_INET6
+  if (spec.dst !== "default") return addressFamily(spec.dst)
+  if (spec.via !== undefined) return addressFamily(spec.via)
   return AF_INET
 }
 
@@ -279,7 +279,7 @@ const EXPIRES_OFFSET = 8
  * this index.
  */
 export function get(socket: QuerySocket, to: string, from: string | null, iif?: number): RouteLookup | null {
-  const family = addressBytes(to) === 4 ? AF_INET : AF_INET6
+  const family = addressFamily(to)
   const bits = addressBytes(to) * 8
   const build = (writer: MessageWriter) => {
     writer.u8(family)
@@ -298,7 +298,7 @@ export function get(socket: QuerySocket, to: string, from: string | null, iif?: 
  */
 export function match(socket: QuerySocket, to: string): KernelRoute | null {
   const build = (writer: MessageWriter) => {
-    writer.u8(addressBytes(to) === 4 ? AF_INET : AF_INET6)
+    writer.u8(addressFamily(to))
     writer.u8(addressBytes(to) * 8)
     writer.u16(0)
     writer.u32(0)

@@ -10,8 +10,7 @@ import {
   type PeerChange,
   splitEndpoint,
 } from "../model/tunnel/wireguard.ts"
-import { addressBytes, readAddress, splitPrefix } from "./address-bytes.ts"
-import { AF_INET, AF_INET6 } from "./constants.ts"
+import { addressFamily, readAddress, splitPrefix } from "./address-bytes.ts"
 import {
   type AttributeReader,
   attributesAfter,
@@ -113,7 +112,7 @@ function putPeer(writer: MessageWriter, change: PeerChange) {
 
 function putAllowedIp(writer: MessageWriter, prefix: string): void {
   const { address, length } = splitPrefix(prefix)
-  writer.attributeU16(ALLOWED_IP.family, addressBytes(address) === 4 ? AF_INET : AF_INET6)
+  writer.attributeU16(ALLOWED_IP.family, addressFamily(address))
   writer.attributeAddress(ALLOWED_IP.address, address)
   writer.attributeU8(ALLOWED_IP.length, length)
 }
