@@ -3,7 +3,7 @@
  */
 import { type Family, familyNumber } from "./addr.ts"
 import { NLM_F_CREATE, NLM_F_EXCL } from "./constants.ts"
-import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
+import { attributesAfter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
 import { splitPrefix } from "./address-bytes.ts"
 import { nullOnErrno } from "../linux/errno.ts"
@@ -46,55 +46,25 @@ const UNRESTRICTING: ReadonlySet<number> = new Set([
   FRA_PROTOCOL,
 ])
 
-/**
- * A rule that sends packets with `mark` in the bits of `mask` to `table`. If `device` is set, they must come in by it.
- */
-export interface MarkRule {
-  device?: string
-  mark: number
-  mask: number
-  table: number
-  priority: number
-}
-
-/** Packets to the prefix `dst` use `table`. */
-export interface DestinationRule {
-  dst: string
-  table: number
-  priority: number
-}
-
-/** All packets of a family, or those that come in by `device`, use `table`. */
-export interface FamilyRule {
-  family: Family
-  device?: string
-  table: number
-  priority: number
-}
-
 /** A range of ports that includes both ends. */
 type PortRange = readonly [first: number, last: number]
 
-/** UDP packets from these ports use `table`. */
-export interface PortRule {
-  udpSourcePorts: PortRange
+/** A routing rule to add or delete. Packets that meet all its conditions use `table`. */
+export interface RuleSpec {
   table: number
   priority: number
-}
-
-/**
- * A rule that sends packets from the prefix `source` to `table`. If `device` is set, they must come in by it; `lo`
- * means packets from this host.
- */
-export interface SourceRule {
-  source: string
+  /** The default is IPv4. */
+  family?: Family
+  /** The incoming interface; `lo` means packets from this host. */
   device?: string
-  table: number
-  priority: number
-}
-
-interface RuleOptions {
-  /** Only UDP packets to these ports match. The decoder does not check that the rule's IP protocol is UDP. */
+  /** The prefixes of the source and the destination. */
+  source?: string
+  dst?: string
+  /** The packet's mark must equal `mark` in the bits of `mask`. */
+  mark?: number
+  mask?: number
+  /** Only UDP packets with these ports match. The decoder does not check that the rule's IP protocol is UDP. */
+  udpSourcePorts?: PortRange
   udpDestinationPorts?: PortRange
   /** Results with a prefix of at most this length are ignored. */
   suppressPrefix?: number
@@ -102,27 +72,21 @@ interface RuleOptions {
   protocol?: number
 }
 
-/** A routing rule to add or delete. The default family is IPv4. */
-export type RuleSpec = (MarkRule | DestinationRule | SourceRule | PortRule | FamilyRule) &
-  RuleOptions & { family?: Family }
-
-export interface Rule extends Omit<MarkRule, "device">, RuleOptions {
+export interface Rule extends Omit<RuleSpec, "family" | "device" | "source"> {
   /** The incoming interface that the rule matches, or null for any. */
   device: string | null
   /** The source prefix that the rule matches, or null for any. */
   source: string | null
-  /** The destination prefix that the rule matches; omitted for any. */
-  dst?: string
-  /** The rule's range of source ports. The decoder does not check that the rule's IP protocol is UDP. */
-  udpSourcePorts?: PortRange
+  mark: number
+  mask: number
   /** True if the source prefix is the rule's only condition. */
   bySourceOnly: boolean
 }
 
 function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec) {
   const { table, priority } = spec
-  const dst = "dst" in spec ? splitPrefix(spec.dst) : null
-  const source = "source" in spec ? splitPrefix(spec.source) : null
+  const dst = spec.dst ? splitPrefix(spec.dst) : null
+  const source = spec.source ? splitPrefix(spec.source) : null
   const writer = target.begin(type, flags)
   for (const byte of [
     familyNumber(spec.family ?? 4),
@@ -139,16 +103,13 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
   writer.attributeU32(FRA_PRIORITY, priority)
   if (dst) writer.attributeAddress(FRA_DST, dst.address)
   if (source) writer.attributeAddress(FRA_SRC, source.address)
-  if ("device" in spec && spec.device !== undefined) writer.attributeString(FRA_IIFNAME, spec.device)
-  if ("mark" in spec) {
-    writer.attributeU32(FRA_FWMARK, spec.mark)
-    writer.attributeU32(FRA_FWMASK, spec.mask)
-  }
-  const sourcePorts = "udpSourcePorts" in spec ? spec.udpSourcePorts : undefined
-  if (sourcePorts || spec.udpDestinationPorts) writer.attributeU8(FRA_IP_PROTO, IPPROTO_UDP)
+  if (spec.device !== undefined) writer.attributeString(FRA_IIFNAME, spec.device)
+  if (spec.mark !== undefined) writer.attributeU32(FRA_FWMARK, spec.mark)
+  if (spec.mask !== undefined) writer.attributeU32(FRA_FWMASK, spec.mask)
+  if (spec.udpSourcePorts || spec.udpDestinationPorts) writer.attributeU8(FRA_IP_PROTO, IPPROTO_UDP)
   // The two ports form a `struct fib_rule_port_range`, in little-endian order.
   const rangeOf = ([first, last]: PortRange) => last * 0x1_0000 + first
-  if (sourcePorts) writer.attributeU32(FRA_SPORT_RANGE, rangeOf(sourcePorts))
+  if (spec.udpSourcePorts) writer.attributeU32(FRA_SPORT_RANGE, rangeOf(spec.udpSourcePorts))
   if (spec.udpDestinationPorts) writer.attributeU32(FRA_DPORT_RANGE, rangeOf(spec.udpDestinationPorts))
   if (spec.suppressPrefix !== undefined) writer.attributeU32(FRA_SUPPRESS_PREFIXLEN, spec.suppressPrefix)
   if (spec.protocol !== undefined) writer.attributeU8(FRA_PROTOCOL, spec.protocol)
@@ -170,8 +131,14 @@ export function del(target: RequestTarget, spec: RuleSpec): void {
  * The rules that lead to a table or to `UNREACHABLE`, by priority. Empty on a kernel without CONFIG_IP_MULTIPLE_TABLES.
  */
 export function list(socket: QuerySocket, family: Family): Rule[] {
-  const build = (writer: MessageWriter) => putFamilyFilter(writer, family)
-  return nullOnErrno(["EOPNOTSUPP", "EAFNOSUPPORT"], () => socket.dump(RTM_GETRULE, RTM_NEWRULE, build, decode)) ?? []
+  return dump(socket, family, decode) ?? []
+}
+
+/** Null if the kernel has no routing rules for the family. */
+function dump<T>(socket: QuerySocket, family: Family, read: (message: ReceivedMessage) => T | null): T[] | null {
+  return nullOnErrno(["EOPNOTSUPP", "EAFNOSUPPORT"], () =>
+    socket.dump(RTM_GETRULE, RTM_NEWRULE, (writer) => putFamilyFilter(writer, family), read),
+  )
 }
 
 /** A routing rule of any program, with all that decides whether it selects a packet. */
@@ -192,11 +159,9 @@ const SELECTORS = { goto: 4, tunnelId: 12, oifname: 17, l3mdev: 19, uidRange: 20
 
 /** All rules of a family, by priority. A kernel without rules looks up the tables `local` and `main`. */
 export function listAll(socket: QuerySocket, family: Family): AnyRule[] {
-  const build = (writer: MessageWriter) => putFamilyFilter(writer, family)
-  const dump = () => socket.dump(RTM_GETRULE, RTM_NEWRULE, build, decodeAny)
   const all = { device: null, source: null, mark: 0, mask: 0, priority: 0, target: 0, action: "lookup" } as const
   const flags = { bySourceOnly: false, isInverted: false, isForOthers: false }
-  return nullOnErrno(["EOPNOTSUPP", "EAFNOSUPPORT"], dump) ?? [255, 254].map((table) => ({ ...all, ...flags, table }))
+  return dump(socket, family, decodeAny) ?? [255, 254].map((table) => ({ ...all, ...flags, table }))
 }
 
 function decodeAny(message: ReceivedMessage): AnyRule {
