@@ -54,7 +54,7 @@ export function setPort(target: RequestTarget, index: number, flags: Partial<Bri
     const value = flags[flag]
     if (value !== undefined) writer.attributeU8(ATTRIBUTES[flag], value ? 1 : 0)
   }
-  if (flags.groupFwdMask !== undefined) writer.attributeU16(IFLA_BRPORT_GROUP_FWD_MASK, flags.groupFwdMask)
+  writer.attributeU16(IFLA_BRPORT_GROUP_FWD_MASK, flags.groupFwdMask)
   if (flags.flush) writer.attributeBytes(IFLA_BRPORT_FLUSH, new Uint8Array())
   writer.endNest(nest)
   target.end()

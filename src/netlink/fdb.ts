@@ -62,7 +62,7 @@ function put(target: RequestTarget, type: number, flags: number, row: FdbSpec, s
   const writer = target.begin(type, flags)
   putNdmsg(writer, AF_BRIDGE, row.index, state, row.on === "master" ? NTF_MASTER : NTF_SELF)
   writer.attributeMac(NDA_LLADDR, row.mac)
-  if (row.dst !== undefined) writer.attributeAddress(NDA_DST, row.dst)
+  writer.attributeAddress(NDA_DST, row.dst)
   target.end()
 }
 
@@ -108,8 +108,8 @@ export interface FdbFilter {
 export function list(socket: QuerySocket, filter: FdbFilter = {}): FdbEntry[] {
   const build = (writer: MessageWriter) => {
     putNdmsg(writer, AF_BRIDGE, 0, 0, 0)
-    if (filter.index !== undefined) writer.attributeU32(NDA_IFINDEX, filter.index)
-    if (filter.bridge !== undefined) writer.attributeU32(NDA_MASTER, filter.bridge)
+    writer.attributeU32(NDA_IFINDEX, filter.index)
+    writer.attributeU32(NDA_MASTER, filter.bridge)
   }
   return socket.dump(RTM_GETNEIGH, RTM_NEWNEIGH, build, (message) => {
     if (filter.index !== undefined && message.view.getInt32(message.start + 4, true) !== filter.index) return null

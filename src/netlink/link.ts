@@ -173,14 +173,14 @@ function putDevice(writer: MessageWriter, device: Device, up?: boolean): void {
 }
 
 function putCommon(writer: MessageWriter, spec: Omit<LinkChange, "up">): void {
-  if (spec.name !== undefined) writer.attributeString(IFLA_IFNAME, spec.name)
-  if (spec.mac !== undefined) writer.attributeMac(IFLA_ADDRESS, spec.mac)
-  if (spec.mtu !== undefined) writer.attributeU32(IFLA_MTU, spec.mtu)
-  if (spec.master !== undefined) writer.attributeU32(IFLA_MASTER, spec.master)
-  if (spec.namespace !== undefined) writer.attributeU32(IFLA_NET_NS_FD, spec.namespace)
-  if (spec.alias !== undefined) writer.attributeString(IFLA_IFALIAS, spec.alias)
-  if (spec.group !== undefined) writer.attributeU32(IFLA_GROUP, spec.group)
-  if (spec.queueFrames !== undefined) writer.attributeU32(IFLA_TXQLEN, spec.queueFrames)
+  writer.attributeString(IFLA_IFNAME, spec.name)
+  writer.attributeMac(IFLA_ADDRESS, spec.mac)
+  writer.attributeU32(IFLA_MTU, spec.mtu)
+  writer.attributeU32(IFLA_MASTER, spec.master)
+  writer.attributeU32(IFLA_NET_NS_FD, spec.namespace)
+  writer.attributeString(IFLA_IFALIAS, spec.alias)
+  writer.attributeU32(IFLA_GROUP, spec.group)
+  writer.attributeU32(IFLA_TXQLEN, spec.queueFrames)
 }
 
 function putFlag(writer: MessageWriter, type: number, value: boolean | undefined): void {
@@ -188,7 +188,7 @@ function putFlag(writer: MessageWriter, type: number, value: boolean | undefined
 }
 
 function putBridge(writer: MessageWriter, spec: NewBridge): void {
-  if (spec.vlanDefaultPvid !== undefined) writer.attributeU16(IFLA_BR_VLAN_DEFAULT_PVID, spec.vlanDefaultPvid)
+  writer.attributeU16(IFLA_BR_VLAN_DEFAULT_PVID, spec.vlanDefaultPvid)
   putFlag(writer, IFLA_BR_MCAST_SNOOPING, spec.mcastSnooping)
   // The kernel takes the delay in hundredths of a second (USER_HZ).
   if (spec.forwardDelaySeconds !== undefined) {
@@ -210,7 +210,6 @@ function putVxlan(writer: MessageWriter, spec: NewVxlan): void {
 }
 
 function putQueues(writer: MessageWriter, queues: number | undefined): void {
-  if (queues === undefined) return
   writer.attributeU32(IFLA_NUM_TX_QUEUES, queues)
   writer.attributeU32(IFLA_NUM_RX_QUEUES, queues)
 }
@@ -320,7 +319,7 @@ export function list(socket: QuerySocket, filter: LinkFilter = {}): Link[] {
   const build = (writer: MessageWriter) => {
     putHeader(writer, 0, undefined)
     writer.attributeU32(IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS)
-    if (master !== undefined) writer.attributeU32(IFLA_MASTER, master)
+    writer.attributeU32(IFLA_MASTER, master)
     if (kind !== undefined) {
       const nest = writer.nest(IFLA_LINKINFO)
       writer.attributeString(IFLA_INFO_KIND, kind)

@@ -90,19 +90,22 @@ export class MessageWriter {
     while ((this.position & 3) !== 0) this.bytes[this.position++] = 0
   }
 
-  attributeU8(type: number, value: number): void {
+  attributeU8(type: number, value: number | undefined): void {
+    if (value === undefined) return
     this.attribute(type, 1)
     this.view.setUint32(this.position, value & 255, true)
     this.position += 4
   }
 
-  attributeU16(type: number, value: number): void {
+  attributeU16(type: number, value: number | undefined): void {
+    if (value === undefined) return
     this.attribute(type, 2)
     this.view.setUint32(this.position, value & 65535, true)
     this.position += 4
   }
 
-  attributeU32(type: number, value: number): void {
+  attributeU32(type: number, value: number | undefined): void {
+    if (value === undefined) return
     this.attribute(type, 4)
     this.u32(value)
   }
@@ -116,7 +119,8 @@ export class MessageWriter {
   }
 
   /** Writes a string attribute with its terminating zero. */
-  attributeString(type: number, text: string): void {
+  attributeString(type: number, text: string | undefined): void {
+    if (text === undefined) return
     const encoded = Buffer.from(text, "utf8")
     assert(encoded.length < 1024 && !text.includes("\0"), "netlink: a string too long, or with a zero in it")
     this.attribute(type, encoded.length + 1)
@@ -133,7 +137,8 @@ export class MessageWriter {
     this.pad()
   }
 
-  attributeMac(type: number, mac: string): void {
+  attributeMac(type: number, mac: string | undefined): void {
+    if (mac === undefined) return
     this.attribute(type, 6)
     this.view.setUint32(this.position + 4, 0, true)
     writeMac(mac, this.bytes, this.position)
@@ -141,7 +146,8 @@ export class MessageWriter {
   }
 
   /** Writes an attribute with an IPv4 or IPv6 address. */
-  attributeAddress(type: number, address: string): void {
+  attributeAddress(type: number, address: string | undefined): void {
+    if (address === undefined) return
     this.attribute(type, addressBytes(address))
     this.position += writeAddress(address, this.bytes, this.position)
   }

@@ -73,7 +73,7 @@ function put(target: RequestTarget, type: number, flags: number, row: Row & { ma
   const writer = target.begin(type, flags)
   putNdmsg(writer, addressFamily(row.ip), row.index, ndmFlags === NTF_USE ? 0 : NUD_PERMANENT, ndmFlags)
   writer.attributeAddress(NDA_DST, row.ip)
-  if (row.mac !== undefined) writer.attributeMac(NDA_LLADDR, row.mac)
+  writer.attributeMac(NDA_LLADDR, row.mac)
   target.end()
 }
 
@@ -116,7 +116,7 @@ export interface NeighbourFilter {
 export function list(socket: QuerySocket, filter: NeighbourFilter = {}): Neighbour[] {
   const build = (writer: MessageWriter) => {
     putNdmsg(writer, familyNumber(filter.family), 0, 0, 0)
-    if (filter.index !== undefined) writer.attributeU32(NDA_IFINDEX, filter.index)
+    writer.attributeU32(NDA_IFINDEX, filter.index)
   }
   const { index } = filter
   return socket.dump(RTM_GETNEIGH, RTM_NEWNEIGH, build, (message) => {

@@ -126,10 +126,10 @@ function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec
   writer.u8(spec.type ? TYPES.indexOf(spec.type) : deleting ? 0 : RTN_UNICAST)
   writer.u32(0)
   if (dst !== null && dst.length > 0) writer.attributeAddress(RTA_DST, dst.address)
-  if (spec.via !== undefined) writer.attributeAddress(RTA_GATEWAY, spec.via)
-  if (spec.index !== undefined) writer.attributeU32(RTA_OIF, spec.index)
-  if (spec.source !== undefined) writer.attributeAddress(RTA_PREFSRC, spec.source)
-  if (spec.metric !== undefined) writer.attributeU32(RTA_PRIORITY, spec.metric)
+  writer.attributeAddress(RTA_GATEWAY, spec.via)
+  writer.attributeU32(RTA_OIF, spec.index)
+  writer.attributeAddress(RTA_PREFSRC, spec.source)
+  writer.attributeU32(RTA_PRIORITY, spec.metric)
   if (spec.mtu !== undefined) {
     const metrics = writer.nest(RTA_METRICS, 0)
     writer.attributeU32(RTAX_MTU, spec.mtu)
@@ -288,7 +288,7 @@ export function get(socket: QuerySocket, to: string, from: string | null, iif?: 
     for (let byte = 3; byte < RTMSG_BYTES; byte++) writer.u8(0)
     writer.attributeAddress(RTA_DST, to)
     if (from !== null) writer.attributeAddress(RTA_SRC, from)
-    if (iif !== undefined) writer.attributeU32(RTA_IIF, iif)
+    writer.attributeU32(RTA_IIF, iif)
   }
   return nullOnErrno(UNREACHABLE_ERRORS, () => socket.get(RTM_GETROUTE, build, decodeLookup))
 }

@@ -106,7 +106,7 @@ function putPeer(writer: MessageWriter, change: PeerChange) {
     const { address, port } = splitEndpoint(endpoint)
     writer.attributeBytes(PEER.endpoint, socketAddress(ipBytes(address), port))
   }
-  if (keepaliveSeconds !== undefined) writer.attributeU16(PEER.keepalive, keepaliveSeconds)
+  writer.attributeU16(PEER.keepalive, keepaliveSeconds)
   if (allowedIps) putList(writer, PEER.allowedIps, allowedIps, putAllowedIp)
 }
 
