@@ -486,10 +486,6 @@ export class LinuxKernel implements Kernel {
 
 /** Sets `lo` up in this thread's network namespace. */
 function setLoopbackUp(): void {
-  const socket = NetlinkSocket.open()
-  try {
-    link.set(socket, "lo", { up: true })
-  } finally {
-    socket.close()
-  }
+  using socket = NetlinkSocket.open()
+  link.set(socket, "lo", { up: true })
 }

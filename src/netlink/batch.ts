@@ -35,13 +35,6 @@ export interface BatchSocket {
   readAcks(chunk: SendChunk): NetlinkError[]
 }
 
-export interface BatchResult {
-  /** The number of requests. All are sent, since the kernel continues after a refusal. */
-  readonly sent: number
-  /** The refused requests in order, each with its `index` in the batch. */
-  readonly failures: readonly NetlinkError[]
-}
-
 /**
  * The initial size of a batch's writer. A writer keeps room for the longest request, so a smaller buffer would have to
  * grow at the second request.
@@ -86,10 +79,9 @@ export class Batch implements RequestTarget {
   }
 
   /** Sends all requests and returns the outcome of each. The batch is empty afterwards and can be reused. */
-  send(): BatchResult {
-    const sent = this.count
+  send(): NetlinkError[] {
     try {
-      return { sent, failures: this.socket.transact(this.writer) }
+      return this.socket.transact(this.writer)
     } finally {
       this.clear()
     }
@@ -141,7 +133,7 @@ export class Batch implements RequestTarget {
    * deletions.
    */
   commit(except: readonly string[] = []): void {
-    const failure = this.send().failures.find((one) => !except.includes(one.errnoName))
+    const failure = this.send().find((one) => !except.includes(one.errnoName))
     if (failure !== undefined) throw failure
   }
 }

@@ -4,14 +4,14 @@ import { type AttributeReader, attributesAfter, type MessageWriter, type Receive
 import type { QuerySocket, RequestTarget } from "./request.ts"
 
 // These constants are from include/uapi/linux/rtnetlink.h, pkt_sched.h, pkt_cls.h and tc_act/tc_mirred.h.
-const RTM_NEWQDISC = 36
+export const RTM_NEWQDISC = 36
 const RTM_NEWTFILTER = 44
 const RTM_DELTFILTER = 45
 const RTM_GETTFILTER = 46
 const TC_H_INGRESS = 0xfffffff1
 const INGRESS_HANDLE = 0xffff0000
-const TCA_KIND = 1
-const TCA_OPTIONS = 2
+export const TCA_KIND = 1
+export const TCA_OPTIONS = 2
 const TCA_U32_SEL = 5
 const TCA_U32_ACT = 7
 const TCA_U32_INDEV = 8
@@ -28,7 +28,7 @@ const ALL_PROTOCOLS = 0x0300
  * The sizes of `struct tcmsg`, `struct tc_u32_sel` without keys, `struct tc_u32_key`, and `tc_gen` at the start of an
  * action.
  */
-const TCMSG_BYTES = 20
+export const TCMSG_BYTES = 20
 const SELECTOR_BYTES = 16
 const KEY_BYTES = 16
 const ACTION_HEADER_BYTES = 20
@@ -74,7 +74,11 @@ export function keysOf(offset: number, value: ArrayLike<number>, mask?: ArrayLik
   })
 }
 
-function putHeader(writer: MessageWriter, index: number, { handle = 0, parent = INGRESS_HANDLE, info = 0 } = {}): void {
+export function putHeader(
+  writer: MessageWriter,
+  index: number,
+  { handle = 0, parent = INGRESS_HANDLE, info = 0 } = {},
+): void {
   for (const field of [AF_UNSPEC, index, handle, parent, info]) writer.u32(field)
 }
 
@@ -188,6 +192,6 @@ function decode(message: ReceivedMessage): PlacedFilter | null {
 
 /** The attribute at a path of nested types. */
 function descend(reader: AttributeReader, [type, ...rest]: readonly number[]): AttributeReader | null {
-  while (reader.next()) if (reader.type === type) return rest.length === 0 ? reader : descend(reader.nested(), rest)
-  return null
+  const found = reader.find(type!)
+  return found && rest.length > 0 ? descend(found.nested(), rest) : found
 }

@@ -16,7 +16,10 @@ const NETLINK_BATCH_MAX_BYTES = 33_554_432
 // Netlink uses host byte order. ovl supports x86-64 and arm64, which are little-endian.
 assert(new Uint8Array(new Uint32Array([1]).buffer)[0] === 1, "netlink: a little-endian machine is needed")
 
-/** Appends netlink messages to a buffer that grows up to a limit. Numbers are in host byte order unless stated. */
+/**
+ * Appends netlink messages to a buffer that grows up to a limit. Numbers are in host byte order unless stated. An
+ * attribute whose value is undefined is left out.
+ */
 export class MessageWriter {
   bytes: Uint8Array
   private view: DataView

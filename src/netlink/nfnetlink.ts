@@ -17,7 +17,7 @@ import {
   SO_RCVBUF,
   SOL_SOCKET,
 } from "../linux/net/sockets.ts"
-import { slowCall, type Steps } from "../base/steps.ts"
+import { runBlocking, slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_ADD_MEMBERSHIP,
@@ -118,32 +118,16 @@ export interface NetfilterObject {
 
 /** A socket to the netfilter of one namespace. */
 export class NetfilterSocket {
-  readonly #fd: number
-
-  private constructor(fd: number) {
-    this.#fd = fd
-  }
-
-  /** Takes over the descriptor of a netfilter socket that another process has opened. */
-  static adopt(fd: number): NetfilterSocket {
-    return new NetfilterSocket(fd)
-  }
-
-  get fd(): number {
-    return this.#fd
-  }
+  /** Takes over an open socket, such as a copy of a descriptor of another process. */
+  constructor(readonly fd: number) {}
 
   /**
    * Runs `run` with a socket in `namespace`; `""` is this thread's own. Throws `LinuxError` EPROTONOSUPPORT if the
    * kernel has no netfilter over netlink.
    */
   static use<T>(namespace: NamespaceRef, run: (socket: NetfilterSocket) => T): T {
-    const socket = NetfilterSocket.open(namespace)
-    try {
-      return run(socket)
-    } finally {
-      socket.release()
-    }
+    using socket = NetfilterSocket.open(namespace)
+    return run(socket)
   }
 
   /** Runs `run` with a socket in `namespace`. Returns null if the kernel lacks a feature that `run` needs. */
@@ -179,7 +163,7 @@ export class NetfilterSocket {
   }
 
   close(): void {
-    close(this.#fd)
+    close(this.fd)
   }
 
   /** Closes the socket without blocking. */
@@ -197,13 +181,17 @@ export class NetfilterSocket {
    * milliseconds.
    */
   closeInBackground(): void {
-    closeInThread(this.#fd, () => {})
+    closeInThread(this.fd, () => {})
+  }
+
+  [Symbol.dispose](): void {
+    this.release()
   }
 
   /** Joins an NFNLGRP_* group. Afterwards the socket serves only `notifications`. */
   subscribe(group: number, bufferBytes: number): void {
-    forceReceiveBuffer(this.#fd, bufferBytes)
-    setsockopt(this.#fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
+    forceReceiveBuffer(this.fd, bufferBytes)
+    setsockopt(this.fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
   }
 
   /** Yields the notifications that have arrived, reading at most `datagrams` datagrams. */
@@ -223,8 +211,8 @@ export class NetfilterSocket {
     const batch = encodeRequests([edge(NFNL_MSG_BATCH_BEGIN), ...changes.map(requestOf), edge(NFNL_MSG_BATCH_END)])
     // The send buffer must hold the whole batch, or the send fails with EMSGSIZE. The kernel doubles the requested
     // size.
-    if (batch.length > SEND_BYTES) forceSendBuffer(this.#fd, batch.length)
-    send(this.#fd, batch, batch.length)
+    if (batch.length > SEND_BYTES) forceSendBuffer(this.fd, batch.length)
+    send(this.fd, batch, batch.length)
     if (changes.some(({ type }) => DELETIONS.has(type))) lastDeletion = performance.now()
     const errno = this.#firstRefusal()
     if (errno !== null) throw new LinuxError("nf_tables", errno)
@@ -236,10 +224,10 @@ export class NetfilterSocket {
    */
   #firstRefusal(): number | null {
     const errnos: number[] = []
-    let length = recv(this.#fd, received, MSG_DONTWAIT)
+    let length = recv(this.fd, received, MSG_DONTWAIT)
     const isOverrun = length === -ENOBUFS
-    if (isOverrun) length = recv(this.#fd, received, MSG_DONTWAIT)
-    for (; length > 0; length = recv(this.#fd, received, MSG_DONTWAIT))
+    if (isOverrun) length = recv(this.fd, received, MSG_DONTWAIT)
+    for (; length > 0; length = recv(this.fd, received, MSG_DONTWAIT))
       errnos.push(-received.readInt32LE(NLMSG_HEADER_BYTES))
     return errnos.find((errno) => errno !== 0) ?? (isOverrun ? ENOBUFS : null)
   }
@@ -274,13 +262,7 @@ export class NetfilterSocket {
     attributes: readonly Attribute[],
     visit: (object: NetfilterObject) => unknown,
   ): void {
-    this.#send({ type, flags: NLM_F_DUMP, family, attributes })
-    for (let answers = this.#receive(); answers !== null; answers = this.#receive()) {
-      for (const { type: answered, body } of answers) {
-        if (answered === NLMSG_DONE || answered === NLMSG_ERROR) return
-        visit({ family: body.readUInt8(0), attributes: body.subarray(NFGENMSG_BYTES) })
-      }
-    }
+    runBlocking(this.listInSteps(type, family, attributes, visit))
   }
 
   /**
@@ -296,7 +278,7 @@ export class NetfilterSocket {
     const request = { type, flags: NLM_F_DUMP, family, attributes }
     yield* slowCall<unknown>({
       blocking: () => this.#send(request),
-      background: () => inThread((done) => write(this.#fd, encodeRequests([request]), done)),
+      background: () => inThread((done) => write(this.fd, encodeRequests([request]), done)),
     })
     for (;;) {
       const answers = yield* slowCall({ blocking: () => this.#receive(), background: () => this.#receiveInThread() })
@@ -317,14 +299,13 @@ export class NetfilterSocket {
 
   /** Sends requests in one datagram, which the kernel carries out without a pause. Refusals are ignored. */
   requestTogether(requests: readonly Request[]): void {
-    const encoded = encodeRequests(requests)
-    send(this.#fd, encoded, encoded.length)
+    this.#send(...requests)
     this.#firstRefusal()
   }
 
-  #send(request: Request): void {
-    const encoded = encodeRequests([request])
-    send(this.#fd, encoded, encoded.length)
+  #send(...requests: Request[]): void {
+    const encoded = encodeRequests(requests)
+    send(this.fd, encoded, encoded.length)
   }
 
   /**
@@ -332,7 +313,7 @@ export class NetfilterSocket {
    * on with a dump as it is read.
    */
   #receive(): { type: number; body: Buffer }[] | null {
-    const length = recv(this.#fd, received, MSG_DONTWAIT)
+    const length = recv(this.fd, received, MSG_DONTWAIT)
     if (length < NLMSG_HEADER_BYTES) return null
     return messagesOf(Buffer.from(received.subarray(0, length)))
   }
@@ -340,7 +321,7 @@ export class NetfilterSocket {
   /** Waits for the next datagram. */
   async #receiveInThread(): Promise<{ type: number; body: Buffer }[]> {
     const datagram = Buffer.allocUnsafe(RECEIVE_BYTES)
-    const bytesRead = await inThread((done) => read(this.#fd, datagram, 0, RECEIVE_BYTES, null, done))
+    const bytesRead = await inThread((done) => read(this.fd, datagram, 0, RECEIVE_BYTES, null, done))
     return messagesOf(datagram.subarray(0, bytesRead))
   }
 }

@@ -1,18 +1,16 @@
 /**
  * Manages the root qdisc of an interface: `tbf` limits what the interface sends, and `netem` delays and drops frames.
  */
-import { AF_UNSPEC, NLM_F_CREATE, NLM_F_REPLACE } from "./constants.ts"
+import { NLM_F_CREATE, NLM_F_REPLACE } from "./constants.ts"
+import { putHeader as putTcHeader, RTM_NEWQDISC, TCA_KIND, TCA_OPTIONS, TCMSG_BYTES } from "./ingress.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 
 // These constants are from include/uapi/linux/rtnetlink.h and pkt_sched.h.
-const RTM_NEWQDISC = 36
 const RTM_DELQDISC = 37
 const RTM_GETQDISC = 38
 const TC_H_ROOT = 0xffffffff
-const TCA_KIND = 1
-const TCA_OPTIONS = 2
 const TCA_STATS = 3
 /** The offset of `drops` in `struct tc_stats`, after the bytes and the packets. */
 const DROPS_OFFSET = 12
@@ -23,8 +21,6 @@ const TCA_TBF_RATE64 = 4
 const TCA_TBF_BURST = 6
 /** Makes the kernel compute packet times itself, without a rate table. */
 const TC_LINKLAYER_ETHERNET = 1
-/** The size of `struct tcmsg`. */
-const TCMSG_BYTES = 20
 /** The offset of the rate in `struct tc_tbf_qopt`, after cell_log, linklayer, overhead, cell_align and mpu. */
 const RATE_OFFSET = 8
 const KIND = "tbf"
@@ -49,11 +45,7 @@ export interface TokenBucket {
 }
 
 function putHeader(writer: MessageWriter, index: number): void {
-  writer.u32(AF_UNSPEC)
-  writer.u32(index)
-  writer.u32(0)
-  writer.u32(TC_H_ROOT)
-  writer.u32(0)
+  putTcHeader(writer, index, { parent: TC_H_ROOT })
 }
 
 /** Writes a `struct tc_ratespec`. */
@@ -162,9 +154,8 @@ function decode(message: ReceivedMessage): TokenBucket | null {
     if (reader.type === TCA_KIND) kind = reader.string()
     // The options of other kinds, such as pfifo_fast, are not attributes.
     else if (reader.type === TCA_OPTIONS && kind === KIND) {
-      const options = reader.nested()
-      while (options.next())
-        if (options.type === TCA_TBF_PARMS) rateBytes = message.view.getUint32(options.start + RATE_OFFSET, true)
+      const parameters = reader.nested().find(TCA_TBF_PARMS)
+      if (parameters) rateBytes = message.view.getUint32(parameters.start + RATE_OFFSET, true)
     }
   }
   return isRoot && kind === KIND ? { index, rateBytes } : null

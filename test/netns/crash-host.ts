@@ -83,7 +83,7 @@ NetlinkSocket.prototype.transact = function (writer: MessageWriter) {
 }
 
 /** Batches to several namespaces may finish in any order; here they run one after the other. */
-Batch.sendInParallel = (batches) => batches.map((batch) => batch.send().failures)
+Batch.sendInParallel = (batches) => batches.map((batch) => batch.send())
 
 /** Where each operation of a batch ends. */
 function operationsIn({ bytes, position }: Pick<MessageWriter, "bytes" | "position">): number[] {

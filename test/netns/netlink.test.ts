@@ -406,8 +406,7 @@ describeAsRoot("batches and refusals", () => {
       else fdb.replace(batch, { index: vx, mac: mac(i), dst: "127.0.0.2" })
     }
     expect(batch.length).toBe(1000)
-    const { sent, failures } = batch.send()
-    expect(sent).toBe(1000)
+    const failures = batch.send()
     expect(failures.map((one) => `${one.index} ${one.errnoName} ${one.request}`)).toEqual(
       [0, 255, 256, 999].map((i) => `${i} ENOENT fdb del 02:42:ff:ff:ff:ff dev if${vx} self`),
     )
@@ -418,7 +417,7 @@ describeAsRoot("batches and refusals", () => {
   test("a batch in which everything is refused", () => {
     const batch = here.socket.batch()
     for (let i = 0; i < 3000; i++) neigh.del(batch, { index: vx, ip: "10.1.1.1" })
-    expect(batch.send().failures).toHaveLength(3000)
+    expect(batch.send()).toHaveLength(3000)
     neigh.del(batch, { index: vx, ip: "10.1.1.1" })
     expect(() => batch.commit()).toThrow("neigh del 10.1.1.1")
     neigh.del(batch, { index: vx, ip: "10.1.1.1" })

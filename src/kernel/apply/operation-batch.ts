@@ -73,7 +73,7 @@ export class OperationBatch {
   }
 
   flush(): { done: NetlinkOperation[]; failures: { operation: NetlinkOperation; error: NetlinkError }[] } {
-    const { failures } = this.batch.send()
+    const failures = this.batch.send()
     if (failures.length === 0) {
       // The requests of one operation are consecutive.
       const done = this.owners.filter((operation, position) => operation !== this.owners[position - 1])

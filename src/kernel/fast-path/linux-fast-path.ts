@@ -233,14 +233,11 @@ export class LinuxFastPath implements FastPathDriver {
 type WasHanded = (client: string, clientPort: number, server: string, port: number) => boolean
 
 function* readHanded(ns: NamespacePath, families: readonly Family[]): Steps<WasHanded> {
-  const socket = NetfilterSocket.open(ns)
+  using socket = NetfilterSocket.open(ns)
   const handed = new Set<string>()
-  try {
-    for (const family of families)
-      yield* readElementsInSteps(socket, FAMILY_INET, HANDOVER_TABLE, handedSet(family), (key) => handed.add(key))
-  } finally {
-    socket.release()
-  }
+  for (const family of families)
+    yield* readElementsInSteps(socket, FAMILY_INET, HANDOVER_TABLE, handedSet(family), (key) => handed.add(key))
+
   return (client, clientPort, server, port) =>
     clientPort >= CLIENT_PORTS[0] && handed.has(client + server + keyPart(PROTOCOL.tcp, 1) + keyPart(port, 2))
 }

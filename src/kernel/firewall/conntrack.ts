@@ -107,18 +107,15 @@ export function* deleteConnections(
   isStale: (connection: TrackedConnection) => boolean,
   namespace = HOST_NAMESPACE,
 ): Steps<number> {
-  const socket = nullOnErrno(UNSUPPORTED, () => NetfilterSocket.open(namespace))
+  using socket = nullOnErrno(UNSUPPORTED, () => NetfilterSocket.open(namespace))
   if (socket === null) return 0
   let deleted = 0
-  try {
-    for (const filter of filters) {
-      // The dump is read to its end first, because a deletion during a dump may make the kernel skip entries.
-      for (const { family, key } of yield* list(socket, filter, isStale))
-        if (socket.request(DELETE, family, key) && ++deleted % CHANGES_PER_TURN_MAX === 0) yield* nextTurn()
-    }
-  } finally {
-    socket.release()
+  for (const filter of filters) {
+    // The dump is read to its end first, because a deletion during a dump may make the kernel skip entries.
+    for (const { family, key } of yield* list(socket, filter, isStale))
+      if (socket.request(DELETE, family, key) && ++deleted % CHANGES_PER_TURN_MAX === 0) yield* nextTurn()
   }
+
   return deleted
 }
 
@@ -227,15 +224,11 @@ function encodePort(type: number, port: number): Attribute {
 
 /** Calls `visit` for each connection of both families. Throws `LinuxError` if the kernel cannot list them. */
 export function* visitConnections(namespace: string, visit: (connection: TrackedConnection) => void): Steps<void> {
-  const socket = NetfilterSocket.open(namespace)
-  try {
-    yield* socket.listInSteps(GET, 0, [], ({ attributes }) => {
-      const connection = decode(attributesOf(attributes))
-      if (connection !== null) visit(connection)
-    })
-  } finally {
-    socket.release()
-  }
+  using socket = NetfilterSocket.open(namespace)
+  yield* socket.listInSteps(GET, 0, [], ({ attributes }) => {
+    const connection = decode(attributesOf(attributes))
+    if (connection !== null) visit(connection)
+  })
 }
 
 /** Deletes all connections of the socket's namespace; false on a kernel without CONFIG_NF_CT_NETLINK. */

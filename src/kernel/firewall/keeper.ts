@@ -49,7 +49,7 @@ export class Keeper {
     this.#process = find()
     const pid = this.#process?.pid
     if (pid === undefined) return null
-    this.#socket = tryOr(null, () => NetfilterSocket.adopt(copyDescriptor(pid, SOCKET_FD)))
+    this.#socket = tryOr(null, () => new NetfilterSocket(copyDescriptor(pid, SOCKET_FD)))
     // Nobody could change the tables of a keeper whose socket cannot be taken.
     if (this.#socket === null) this.end()
     return this.#socket

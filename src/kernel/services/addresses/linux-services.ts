@@ -36,12 +36,8 @@ export function linuxServices(context: TableContext): ServicesDriver {
       // The table is marked as verified before the repair, so that another program's change during the repair revokes
       // that mark.
       context.namespaces.with(ns, ({ ruleset }) => ruleset.setVerified(table(ns).name, ruleset.socket.generation()))
-      const socket = NetfilterSocket.open(ns)
-      try {
-        return yield* new SlicedRepair(table(ns), socket, isWanted).run(state, isMissing)
-      } finally {
-        socket.release()
-      }
+      using socket = NetfilterSocket.open(ns)
+      return yield* new SlicedRepair(table(ns), socket, isWanted).run(state, isMissing)
     },
     deleteStaleConnections: (ns, families, current) =>
       endConnections(allConnections(families), staleServiceConnections(current), ns),
