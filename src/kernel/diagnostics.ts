@@ -1,17 +1,16 @@
 /** Implements `Diagnostics` for the real kernel. */
 import { existsSync, readFileSync } from "node:fs"
-import { LinuxError } from "../linux/errno.ts"
+import { unlessRefused } from "../linux/errno.ts"
 import { watchDelivery } from "../linux/net/ip-sockets.ts"
 import { listeningProcesses, readConnections } from "../linux/net/listening-sockets.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"
-import { FAMILY_INET, NetfilterSocket } from "../netlink/nfnetlink.ts"
 import { NftTrace } from "../netlink/nft-trace.ts"
 import { acceptQueue, listeningPorts, unaccepted } from "../netlink/sock-diag.ts"
 import { findShortages } from "./causes/shortages.ts"
 import { payload } from "./firewall/matches.ts"
-import { creationOf, type Table } from "./tables/table.ts"
+import { creationOf } from "./tables/table.ts"
 import { hasPortmapRules } from "./firewall/portmap.ts"
 import { rule, TRACE } from "./firewall/rule.ts"
 import type { Diagnostics } from "./kernel.ts"
@@ -71,26 +70,6 @@ export const linuxDiagnostics: Diagnostics = {
     const { findCause } = await import("./causes/find-cause.ts")
     return findCause(linuxDiagnostics, packets, send)
   },
-}
-
-function _installUntilClosed(ns: NamespacePath, table: Table): NetfilterSocket {
-  const socket = NetfilterSocket.open(ns)
-  try {
-    socket.commit(creationOf(table, true), FAMILY_INET)
-    return socket
-  } catch (error) {
-    socket.close()
-    throw error
-  }
-}
-
-function unlessRefused<T>(call: () => T): T | null {
-  try {
-    return call()
-  } catch (error) {
-    if (error instanceof LinuxError) return null
-    throw error
-  }
 }
 
 function within<T>(ns: NamespacePath, read: () => T): T {

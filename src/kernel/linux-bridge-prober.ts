@@ -1,5 +1,5 @@
 /** Implements `BridgeProber` for the real kernel. */
-import { LinuxError } from "../linux/errno.ts"
+import { unlessRefused } from "../linux/errno.ts"
 import { PacketSocket } from "../linux/net/packet-socket.ts"
 import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../model/kernel/dataplane.ts"
 import type { Operation } from "../model/kernel/operation.ts"
@@ -141,13 +141,7 @@ function sendAll(ns: NamespacePath, socket: NetlinkSocket, passings: readonly Pa
   }
   const missing = () => passings.filter(({ outcome }) => outcome !== "passed")
   for (let tries = 0; tries < TRIES; tries++) {
-    for (const { entry, frame } of missing())
-      try {
-        senders.getOrInsertComputed(entry, open).send(frame)
-      } catch (error) {
-        // The workload's own firewall or interface has refused the frame, which stays unsent.
-        if (!(error instanceof LinuxError)) throw error
-      }
+    for (const { entry, frame } of missing()) unlessRefused(() => senders.getOrInsertComputed(entry, open).send(frame))
     read()
   }
   if (!passings.some(({ outcome }) => outcome === "lost")) return

@@ -1,5 +1,5 @@
 /** Implements `PacketSockets` for the real kernel. */
-import { LinuxError } from "../linux/errno.ts"
+import { unlessRefused } from "../linux/errno.ts"
 import { openUdpCapture, sendFromPort, sendRaw, sendUnfragmented } from "../linux/net/ip-sockets.ts"
 import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../linux/net/sockets.ts"
 import { isNamespace } from "../linux/namespaces.ts"
@@ -19,13 +19,7 @@ export const linuxSockets: PacketSockets = {
     const socket = PacketSocket.open({ namespace: pathOf(ns), device, filter })
     setsockopt(socket.fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
     const { close } = readDatagrams(socket.fd, { onDatagram: onFrame, onFailed })
-    const send = (frame: Uint8Array) => {
-      try {
-        socket.send(frame)
-      } catch (error) {
-        if (!(error instanceof LinuxError)) throw error
-      }
-    }
+    const send = (frame: Uint8Array) => void unlessRefused(() => socket.send(frame))
     return { send, setFilter: (program) => setSocketFilter(socket.fd, program), close }
   },
 

@@ -109,3 +109,13 @@ export function nullOnErrno<T>(names: readonly string[], run: () => T): T | null
     throw error
   }
 }
+
+/** The result of `run`, or null if a system call fails in it. Any other error is thrown. */
+export function unlessRefused<T>(run: () => T): T | null {
+  try {
+    return run()
+  } catch (error) {
+    if (error instanceof LinuxError) return null
+    throw error
+  }
+}

@@ -1,5 +1,5 @@
 /** Lets the kernel trace the packets of a search through nf_tables. */
-import { LinuxError } from "../../linux/errno.ts"
+import { unlessRefused } from "../../linux/errno.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { NftTrace } from "../../netlink/nft-trace.ts"
@@ -35,12 +35,9 @@ export function startTrace(netns: NamespacePath, passages: readonly Passage[]): 
   const early = devices.map((device, at) => table("netdev", `${SEARCH_TABLE}-${at}`, { ...first("ingress"), device }))
   const hasPorts = ({ stack, arrival }: Passage) => stack.links.some(({ master }) => master === arrival?.index)
   if (passages.some(hasPorts)) early.push(table("bridge", SEARCH_TABLE, first("prerouting")))
-  try {
-    return new NftTrace(netns, creationOf({ family: "inet", name: SEARCH_TABLE, chains }, true), early)
-  } catch (error) {
-    if (error instanceof LinuxError) return null
-    throw error
-  }
+  return unlessRefused(
+    () => new NftTrace(netns, creationOf({ family: "inet", name: SEARCH_TABLE, chains }, true), early),
+  )
 }
 
 function markingRule({

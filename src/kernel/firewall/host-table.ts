@@ -2,7 +2,7 @@
  * The host's nf_tables table `inet ovl`: the filters of VXLAN, of sources and of takeovers, the guard of the egress
  * bridge, the published ports, and the records of forwarded connections.
  */
-import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
+import { isErrno, nullOnErrno, unlessRefused } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState, PublishedPort } from "../../model/kernel/firewall.ts"
 import type { Table, Chain } from "../tables/table.ts"
@@ -121,13 +121,9 @@ export class HostTable {
   changePorts(state: TableState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean {
     const families = portFamilies(state)
     const table = new OwnedTable(HOST_NAMESPACE, { family: "inet", name: HOST_TABLE, chains: [] })
-    try {
-      table.changeElements(portElements(families, gone), portElements(families, added))
-      return true
-    } catch (error) {
-      if (error instanceof LinuxError) return false
-      throw error
-    }
+    return (
+      unlessRefused(() => table.changeElements(portElements(families, gone), portElements(families, added))) !== null
+    )
   }
 
   /** Rewrites the changed chains in place, because a packet may miss a table while that is replaced. */

@@ -2,7 +2,7 @@
  * Keeps one of ovl's nf_tables tables, in any namespace and family. A feature supplies its base `Table` and the
  * `Contents` for its state. Every write is one transaction.
  */
-import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
+import { LinuxError, nullOnErrno, unlessRefused } from "../../linux/errno.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { type NetfilterSocket, type NftChange, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import type { MapElements } from "../../netlink/nft-elements.ts"
@@ -182,14 +182,7 @@ export class OwnedTable {
    * changed the table.
    */
   #tryCommit(ruleset: RulesetHandle, changes: readonly NftChange[]): boolean {
-    if (changes.length === 0) return false
-    try {
-      this.#commit(ruleset, changes)
-      return true
-    } catch (error) {
-      if (error instanceof LinuxError) return false
-      throw error
-    }
+    return changes.length > 0 && unlessRefused(() => this.#commit(ruleset, changes)) !== null
   }
 
   #commitChanges(changes: readonly NftChange[]): void {

@@ -1,6 +1,6 @@
 /** IP sockets that Bun does not offer. */
 import { tryOr } from "../../base/errors.ts"
-import { errnoName, LinuxError } from "../errno.ts"
+import { errnoName, LinuxError, unlessRefused } from "../errno.ts"
 import { close } from "../libc.ts"
 import {
   bind,
@@ -105,13 +105,10 @@ export function sendRaw(
   const family = to.length === 4 ? AF_INET : AF_INET6
   openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol, namespace }, (fd) => {
     forbidFragments(fd, family)
-    try {
+    unlessRefused(() => {
       if (from) bind(fd, socketAddress(from))
       for (const packet of packets) sendto(fd, packet, socketAddress(to))
-    } catch (error) {
-      // A refusal is ignored, because the caller's trace shows where the packet ended.
-      if (!(error instanceof LinuxError)) throw error
-    }
+    })
     close(fd)
   })
 }
