@@ -3,8 +3,7 @@ import { existsSync, readFileSync } from "node:fs"
 import { unlessRefused } from "../linux/errno.ts"
 import { watchDelivery } from "../linux/net/ip-sockets.ts"
 import { listeningProcesses, readConnections } from "../linux/net/listening-sockets.ts"
-import { withNamespace } from "../linux/namespaces.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
+import { otherThanOwn, within } from "../linux/namespaces.ts"
 import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"
 import { NftTrace } from "../netlink/nft-trace.ts"
 import { acceptQueue, listeningPorts, unaccepted } from "../netlink/sock-diag.ts"
@@ -24,23 +23,22 @@ export const linuxDiagnostics: Diagnostics = {
   gateways: new Map(),
 
   route(ns, to, from, iif) {
-    using socket = open(ns)
+    using socket = NetlinkSocket.open({ namespace: otherThanOwn(ns) })
     const found = route.get(socket, to, from, iif === undefined ? undefined : link.get(socket, iif)?.index)
     const device = found && link.get(socket, found.index)
     return device && { device: device.name, via: found.via, source: found.source, mtu: found.mtu ?? device.mtu }
   },
 
   neighbours(ns) {
-    using socket = open(ns)
+    using socket = NetlinkSocket.open({ namespace: otherThanOwn(ns) })
     return neigh.list(socket).flatMap(({ ip, mac }) => (mac === null ? [] : { ip, mac }))
   },
 
-  watchDelivery: (ns, family, pattern) =>
-    unlessRefused(() => watchDelivery(ns === HOST_NAMESPACE ? undefined : ns, family, pattern)),
+  watchDelivery: (ns, family, pattern) => unlessRefused(() => watchDelivery(otherThanOwn(ns), family, pattern)),
 
-  sysctl: (ns, key) => (ns === HOST_NAMESPACE ? readSysctl(key) : withNamespace(ns, () => readSysctl(key))),
+  sysctl: (ns, key) => within(ns, () => readSysctl(key)),
 
-  listeningPorts: (ns) => (ns === HOST_NAMESPACE ? listeningPorts() : withNamespace(ns, listeningPorts)),
+  listeningPorts: (ns) => within(ns, listeningPorts),
 
   connections: (ns) => within(ns, readConnections),
 
@@ -70,12 +68,4 @@ export const linuxDiagnostics: Diagnostics = {
     const { findCause } = await import("./causes/find-cause.ts")
     return findCause(linuxDiagnostics, packets, send)
   },
-}
-
-function within<T>(ns: NamespacePath, read: () => T): T {
-  return ns === HOST_NAMESPACE ? read() : withNamespace(ns, read)
-}
-
-function open(namespace: NamespacePath): NetlinkSocket {
-  return NetlinkSocket.open(namespace === HOST_NAMESPACE ? {} : { namespace })
 }

@@ -1,7 +1,8 @@
 /** Implements `BridgeProber` for the real kernel. */
 import { unlessRefused } from "../linux/errno.ts"
+import { otherThanOwn } from "../linux/namespaces.ts"
 import { PacketSocket } from "../linux/net/packet-socket.ts"
-import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../model/kernel/dataplane.ts"
+import { type NamespacePath, VXLAN_NAME } from "../model/kernel/dataplane.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import { fdb, type Link, link, type NetlinkSocket, stats } from "../netlink/index.ts"
 import { listDrops } from "../netlink/qdisc.ts"
@@ -88,7 +89,7 @@ export class LinuxBridgeProber implements BridgeProber {
     // The workload may have renamed its interface, or moved it away and given its index to another one.
     const peer = this.namespaces.with(netns, ({ socket }) => (port.link === null ? null : link.get(socket, port.link)))
     if (!peer?.up || peer.link !== port.index || (peer.alias !== port.alias && peer.mac !== mac)) return null
-    return { port, sender: { namespace: netns === HOST_NAMESPACE ? undefined : netns, device: peer.index } }
+    return { port, sender: { namespace: otherThanOwn(netns), device: peer.index } }
   }
 
   /**

@@ -2,21 +2,21 @@
 import { unlessRefused } from "../linux/errno.ts"
 import { openUdpCapture, sendFromPort, sendRaw, sendUnfragmented } from "../linux/net/ip-sockets.ts"
 import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../linux/net/sockets.ts"
-import { isNamespace } from "../linux/namespaces.ts"
+import { isNamespace, otherThanOwn } from "../linux/namespaces.ts"
 import { PacketSocket } from "../linux/net/packet-socket.ts"
 import { readDatagrams } from "../linux/runtime/readable.ts"
 import { ipBytes } from "../model/addresses/ip.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
 import type { PacketSockets } from "./kernel.ts"
 
 export const linuxSockets: PacketSockets = {
   captureFrames(ns, filter) {
     if (ns !== HOST_NAMESPACE && !isNamespace(ns)) return null
-    return PacketSocket.open({ namespace: pathOf(ns), device: 0, filter })
+    return PacketSocket.open({ namespace: otherThanOwn(ns), device: 0, filter })
   },
 
   listenFrames({ ns, device, filter, bufferBytes, onFrame, onFailed }) {
-    const socket = PacketSocket.open({ namespace: pathOf(ns), device, filter })
+    const socket = PacketSocket.open({ namespace: otherThanOwn(ns), device, filter })
     setsockopt(socket.fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
     const { close } = readDatagrams(socket.fd, { onDatagram: onFrame, onFailed })
     const send = (frame: Uint8Array) => void unlessRefused(() => socket.send(frame))
@@ -39,10 +39,6 @@ export const linuxSockets: PacketSockets = {
   },
 
   sendIp(ns, to, protocol, packets, from) {
-    sendRaw(pathOf(ns), ipBytes(to), protocol, packets, from ? ipBytes(from) : undefined)
+    sendRaw(otherThanOwn(ns), ipBytes(to), protocol, packets, from ? ipBytes(from) : undefined)
   },
-}
-
-function pathOf(ns: NamespacePath): string | undefined {
-  return ns === HOST_NAMESPACE ? undefined : ns
 }

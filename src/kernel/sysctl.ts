@@ -5,7 +5,7 @@
 import { closeSync, openSync, readdirSync, readSync, writeFileSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
 import { nullOnErrno } from "../linux/errno.ts"
-import { withNamespace } from "../linux/namespaces.ts"
+import { within, withNamespace } from "../linux/namespaces.ts"
 import { deviceSysctl, HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { HALF_CLOSED_TIMEOUT } from "../model/kernel/half-closed.ts"
 import type { NetlinkSocket } from "../netlink/index.ts"
@@ -47,7 +47,7 @@ export function readSysctl(key: string): string | null {
  * keys are ignored: a kernel without IPv6 has nothing to switch off. Errors: `sysctl_failed`.
  */
 export function writeSysctl(ns: NamespacePath, key: string, value: string, remembered: SavedHostState | null): void {
-  const write = () => {
+  within(ns, () => {
     const before = readSysctl(key)
     if (before === value) return
     if (before === null) {
@@ -67,9 +67,7 @@ export function writeSysctl(ns: NamespacePath, key: string, value: string, remem
         cause: error,
       })
     }
-  }
-  if (ns === HOST_NAMESPACE) write()
-  else withNamespace(ns, write)
+  })
 }
 
 /**

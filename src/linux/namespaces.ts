@@ -130,6 +130,16 @@ export function withNamespace<T>(namespace: NamespaceRef, inside: () => T): T {
   return visit(() => enterNetwork(namespace), inside)
 }
 
+/** Like `withNamespace`, but the empty path names the present namespace. */
+export function within<T>(path: string, inside: () => T): T {
+  return path === "" ? inside() : withNamespace(path, inside)
+}
+
+/** The `namespace` option of a socket, for a path that is empty for the present namespace. */
+export function otherThanOwn(path: string): string | undefined {
+  return path === "" ? undefined : path
+}
+
 /** Enters a network namespace permanently. */
 export function enterNetwork(namespace: NamespaceRef): void {
   const enter = (fd: number) => setns(fd, CLONE_NEWNET, String(namespace))

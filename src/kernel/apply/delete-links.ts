@@ -5,8 +5,8 @@
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
 import { link, type NetlinkError, NetlinkSocket, Batch } from "../../netlink/index.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
-import { NO_NAMESPACE } from "../../linux/namespaces.ts"
-import { HOST_NAMESPACE, type LinkName, markedId } from "../../model/kernel/dataplane.ts"
+import { NO_NAMESPACE, otherThanOwn } from "../../linux/namespaces.ts"
+import { type LinkName, markedId } from "../../model/kernel/dataplane.ts"
 
 /** The link group of links to be deleted. The number is `ovl` and a zero in ASCII, which no other program uses. */
 const DELETION_GROUP = 0x6f_76_6c_00
@@ -93,7 +93,7 @@ export async function deleteLinksInBackground(links: readonly LinkName[], signal
   if (signal?.aborted) return
   using sockets = new DisposableStack()
   const deletions = [...Map.groupBy(links, ({ ns }) => ns)].flatMap(([ns, ofNamespace]) => {
-    const namespace = ns === HOST_NAMESPACE ? undefined : ns
+    const namespace = otherThanOwn(ns)
     const socket = sockets.use(nullOnErrno(NO_NAMESPACE, () => NetlinkSocket.open({ namespace })))
     return socket ? { socket, names: ofNamespace.map(({ name }) => name) } : []
   })

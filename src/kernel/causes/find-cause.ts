@@ -1,5 +1,6 @@
 /** Searches for what keeps a packet from getting through this host. The search changes nothing that outlasts it. */
 import { splitUnquoted } from "../../base/shell-word.ts"
+import { otherThanOwn } from "../../linux/namespaces.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { conntrackFull } from "../../model/diagnostics/drop-causes.ts"
 import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
@@ -167,7 +168,7 @@ async function observe(scenes: readonly Scene[], send: () => Promise<unknown>): 
 }
 
 function readStack(host: Host, netns: NamespacePath, family: Family): NetworkStack {
-  using socket = openIn(netns)
+  using socket = NetlinkSocket.open({ namespace: otherThanOwn(netns) })
   return {
     links: link.list(socket),
     addresses: addr.list(socket, { family }),
@@ -180,10 +181,6 @@ function readStack(host: Host, netns: NamespacePath, family: Family): NetworkSta
 }
 
 function readQdiscs(netns: NamespacePath): QdiscDrops[] {
-  using socket = openIn(netns)
+  using socket = NetlinkSocket.open({ namespace: otherThanOwn(netns) })
   return listDrops(socket)
-}
-
-function openIn(namespace: NamespacePath): NetlinkSocket {
-  return NetlinkSocket.open(namespace === HOST_NAMESPACE ? {} : { namespace })
 }

@@ -1,7 +1,7 @@
 /** Reads the firewall rules of a namespace, with nft and with both back ends of iptables. */
-import { withNamespace } from "../../linux/namespaces.ts"
+import { within } from "../../linux/namespaces.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import { type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { findProgram, legacyTables, parseSaveText, usesLegacy } from "../firewall/iptables.ts"
 import { listingOfIptables } from "./iptables-rules.ts"
 import { type Listing, parseListing } from "./nft-verdict.ts"
@@ -29,7 +29,7 @@ export class Listings {
   of(family: Family, isLegacyOnly = false): Promise<ListedRules[]> {
     const iptables = family === 4 ? "iptables" : "ip6tables"
     // Listing the tables of iptables-legacy would load its modules, so it is only run where it has tables.
-    const hasLegacy = this.#enter(() => legacyTables(family)).length > 0
+    const hasLegacy = within(this.netns, () => legacyTables(family)).length > 0
     const programs = [...(isLegacyOnly ? [] : ["nft", iptables]), ...(hasLegacy ? [`${iptables}-legacy`] : [])]
     return Promise.all(programs.map((program) => this.#once(program, family)))
   }
@@ -57,13 +57,9 @@ export class Listings {
     const path = findProgram(program)
     if (path === null) return null
     const options = { stdout: "pipe", stderr: "ignore", killSignal: "SIGKILL", ...this.limits } as const
-    const child = this.#enter(() => Bun.spawn([path, ...args], options))
+    const child = within(this.netns, () => Bun.spawn([path, ...args], options))
     const text = await new Response(child.stdout).text()
     return (await child.exited) === 0 ? text : null
-  }
-
-  #enter<T>(run: () => T): T {
-    return this.netns === HOST_NAMESPACE ? run() : withNamespace(this.netns, run)
   }
 }
 

@@ -5,6 +5,7 @@
  */
 import { tryOr } from "../../base/errors.ts"
 import type { Steps } from "../../base/steps.ts"
+import { otherThanOwn } from "../../linux/namespaces.ts"
 import { sendIpPackets, sendRaw } from "../../linux/net/ip-sockets.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { TCP_FLAGS, tcpPacket } from "../../packets/tcp-segment.ts"
@@ -30,7 +31,7 @@ export function* endConnections(
     return true
   }
   const deleted = yield* deleteConnections(filters, isEnded, namespace)
-  const hidden = namespace === HOST_NAMESPACE ? undefined : namespace
+  const hidden = otherThanOwn(namespace)
   for (let at = 0; at < open.length; at += PACKETS_PER_TURN_MAX) {
     const some = open.slice(at, at + PACKETS_PER_TURN_MAX)
     if (hidden) solicitClients(hidden, some)

@@ -2,7 +2,7 @@
 import { closeSync, existsSync, lstatSync, openSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { isErrno, nullOnErrno } from "../../linux/errno.ts"
-import { NO_NAMESPACE, withNamespace } from "../../linux/namespaces.ts"
+import { NO_NAMESPACE, within } from "../../linux/namespaces.ts"
 import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
@@ -114,8 +114,7 @@ class OpenSysctls {
       for (const key of keys) this.#openOne(sysctlPath(key))
     }
     try {
-      if (ns === HOST_NAMESPACE) openAll()
-      else withNamespace(ns, openAll)
+      within(ns, openAll)
     } catch (error) {
       this.close()
       if (!isErrno(error, ...NO_NAMESPACE)) throw error

@@ -3,6 +3,7 @@
  * running a program there. It receives echo replies and ICMP errors.
  */
 import { errnoName, errnoText, LinuxError } from "../errno.ts"
+import { cstring } from "../ffi.ts"
 import { AF_INET, AF_INET6, socketAddress } from "./ip-sockets.ts"
 import {
   bind,
@@ -15,7 +16,7 @@ import {
   SOCK_RAW,
   SOL_SOCKET,
 } from "./sockets.ts"
-import { type NamespaceRef, withNamespace } from "../namespaces.ts"
+import { within } from "../namespaces.ts"
 import { readDatagrams } from "../runtime/readable.ts"
 
 const IPPROTO_ICMP = 1
@@ -32,7 +33,7 @@ const ACCEPTED_TYPES_V6 = [129, 1, 2, 3]
 
 export interface IcmpOptions {
   /** The namespace to open the socket in. An empty string means this thread's own namespace. */
-  namespace: NamespaceRef
+  namespace: string
   family: 4 | 6
   /** Source address of four or sixteen bytes; null lets the kernel choose. */
   from: Uint8Array | null
@@ -55,8 +56,7 @@ export interface IcmpSocket {
  * without CAP_NET_RAW.
  */
 export async function openIcmp(options: IcmpOptions): Promise<IcmpSocket> {
-  const fd =
-    options.namespace === "" ? openInside(options) : withNamespace(options.namespace, () => openInside(options))
+  const fd = within(options.namespace, () => openInside(options))
   let closed = false
   const markClosed = () => {
     closed = true
@@ -88,7 +88,7 @@ function openInside({ family, from, device, bufferBytes }: IcmpOptions): number 
     if (v4) setsockopt(fd, SOL_RAW, ICMP_FILTER, filterOf(ACCEPTED_TYPES_V4, 1))
     else setsockopt(fd, IPPROTO_ICMPV6, ICMP6_FILTER, filterOf(ACCEPTED_TYPES_V6, 8))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
-    if (device !== null) setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, new TextEncoder().encode(`${device}\0`))
+    if (device !== null) setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, cstring(device))
     if (from !== null) bind(fd, socketAddress(from))
     return fd
   })

@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs"
 import { errnoName } from "../errno.ts"
 import { close, closeAfter, ioctl, O_NONBLOCK, O_RDWR, open, tryIoctl } from "../libc.ts"
-import { isNamespace, withNamespace } from "../namespaces.ts"
+import { isNamespace, within } from "../namespaces.ts"
 import { tryBindToInterface } from "./sockets.ts"
 import { tryOr } from "../../base/errors.ts"
 
@@ -81,7 +81,7 @@ const COLUMNS_OF_A_DIRECTION = 8
 export function readInterfaceCounters(namespace: string): Map<string, InterfaceCounters> {
   if (namespace !== "" && !isNamespace(namespace)) return new Map()
   const read = () => readFileSync("/proc/thread-self/net/dev", "latin1")
-  const lines = (namespace === "" ? read() : withNamespace(namespace, read)).trimEnd().split("\n")
+  const lines = within(namespace, read).trimEnd().split("\n")
   return new Map(lines.slice(HEADER_LINES).map(parseLine))
 }
 

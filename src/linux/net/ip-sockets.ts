@@ -1,6 +1,7 @@
 /** IP sockets that Bun does not offer. */
 import { tryOr } from "../../base/errors.ts"
 import { errnoName, LinuxError, unlessRefused } from "../errno.ts"
+import { cstring } from "../ffi.ts"
 import { close } from "../libc.ts"
 import {
   bind,
@@ -64,7 +65,7 @@ export function sendUnfragmented(datagram: Datagram & { device?: string }, isBat
   const family = to.length === 4 ? AF_INET : AF_INET6
   return withSocket({ family, type: SOCK_DGRAM, namespace }, (fd) => {
     if (ttl !== undefined) setsockopt(fd, IPPROTO_IP, IP_TTL, ttl)
-    if (device !== undefined) setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, new TextEncoder().encode(`${device}\0`))
+    if (device !== undefined) setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, cstring(device))
     forbidFragments(fd, family)
     if (isBatch) setsockopt(fd, SOL_UDP, UDP_SEGMENT, payload.length)
     bind(fd, socketAddress(from, 0))
