@@ -8,6 +8,7 @@ import { runBlocking } from "../base/steps.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import { isOverlayDevice } from "../model/endpoints/host-device.ts"
 import { link, type NetlinkSocket, route } from "../netlink/index.ts"
+import { FAMILIES } from "../packets/fields.ts"
 import { hasIptables, saveRules } from "./firewall/iptables.ts"
 import { nativelyAccepted } from "./firewall/native-accepts.ts"
 import type { HostState } from "./saved-host-state.ts"
@@ -66,9 +67,7 @@ function laterDevices(socket: NetlinkSocket, { sysctls, ipv6Devices }: HostState
   if (!(ALL_IPV6_FORWARDING in sysctls)) return []
   const names = devicesWithIpv6().filter((name) => !ipv6Devices.includes(name))
   if (names.length === 0) return []
-  const defaults = ([4, 6] as const)
-    .flatMap((family) => route.list(socket, { family }))
-    .filter(({ dst }) => dst === "default")
+  const defaults = FAMILIES.flatMap((family) => route.list(socket, { family })).filter(({ dst }) => dst === "default")
   const uplinks = new Set(defaults.flatMap((one) => [one, ...one.paths]).map(({ index }) => index))
   return names.flatMap((name) => link.get(socket, name) ?? []).filter(({ index }) => !uplinks.has(index))
 }

@@ -6,6 +6,7 @@ import { closeSync, openSync } from "node:fs"
 import { nullOnErrno } from "../linux/errno.ts"
 import type { Family } from "../model/addresses/ip.ts"
 import { FORWARDING_KEYS } from "../model/workloads/sysctls.ts"
+import { FAMILIES } from "../packets/fields.ts"
 import { readSysctlValue, sysctlPath } from "./sysctl.ts"
 
 export class InheritedForwarding {
@@ -17,7 +18,7 @@ export class InheritedForwarding {
    */
   open(): void {
     this.close()
-    for (const family of [4, 6] as const) {
+    for (const family of FAMILIES) {
       const fd = nullOnErrno(["ENOENT"], () => openSync(sysctlPath(FORWARDING_KEYS[family]), "r"))
       if (fd !== null) this.#descriptors.set(family, fd)
     }

@@ -3,6 +3,8 @@ import { checksum } from "../model/diagnostics/icmp-echo.ts"
 
 export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
 export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
+
+export const FAMILIES = [4, 6] as const
 export const ETHERNET_BYTES = 14
 export const UDP_HEADER_BYTES = 8
 /** The size of a TCP header without options. */

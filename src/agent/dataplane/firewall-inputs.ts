@@ -18,6 +18,7 @@ import { desiredFirewall, formerOwners, hostMembers, withServicePorts } from "..
 import { wireguardPorts } from "../../overlay/desired-wireguard.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { AgentContext } from "../components.ts"
 import type { GatewayBridge } from "./containers/gateway-bridge.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
@@ -97,7 +98,7 @@ export class FirewallInputs {
     const before = [this.#foreignDevices, this.#policyDefaults, this.#vpns, this.#sideRoutes]
     this.#foreignDevices = this.deps.kernel.foreignIpv6Devices()
     this.#policyDefaults = this.#readRouterInputs().flatMap(({ policyDefault }) => policyDefault ?? [])
-    this.#vpns = ([4, 6] as const).flatMap((family) => this.deps.kernel.vpn(family) ?? [])
+    this.#vpns = FAMILIES.flatMap((family) => this.deps.kernel.vpn(family) ?? [])
     this.#sideRoutes = this.#readSideRoutes()
     return !Bun.deepEquals(before, [this.#foreignDevices, this.#policyDefaults, this.#vpns, this.#sideRoutes])
   }

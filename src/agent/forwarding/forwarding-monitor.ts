@@ -17,6 +17,7 @@ import {
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { AgentContext, Component } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { CauseSearch } from "../observations/cause-search.ts"
@@ -36,7 +37,6 @@ import type { Problem } from "../../model/problem.ts"
 export const READING_MS = 5_000
 /** A probe waits this long for ovl's own changes of the kernel. */
 const SETTLE_MAX_MS = 2_000
-const FAMILIES = [4, 6] as const
 
 export interface ForwardingMonitorOptions extends WayOutOptions, Pick<AgentContext, "log"> {
   dataplane: WayOutOptions["dataplane"] & Pick<DataPlane, "publishedPorts" | "settled">

@@ -8,6 +8,7 @@ import { formatHostPorts } from "../../model/ports/port-mapping-text.ts"
 import type { ServicePortState } from "../../model/services/ports.ts"
 import { DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import { portsOf } from "../../overlay/desired-egress.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 
 /** A published port or range in one address family. */
 export interface ObservedPort extends Pick<PortMapping, "protocol" | "address" | "hostPort" | "count"> {
@@ -30,7 +31,7 @@ export function observedPorts(
 ): ObservedPort[] {
   const tenantOf = (networkId: string) => clusterState.networks.get(networkId)?.tenant ?? DEFAULT_TENANT
   const ofEndpoints = [...clusterState.indexOfNode(nodeId).publishers.values()].flatMap((endpoint) =>
-    ([4, 6] as const).flatMap((family) =>
+    FAMILIES.flatMap((family) =>
       portsOfFamily(portsOf(endpoint), family).map((mapping) => ({
         ...hostSide(mapping, family),
         tenant: tenantOf(endpoint.networkId),

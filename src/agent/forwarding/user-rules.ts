@@ -6,13 +6,13 @@ import { existsSync } from "node:fs"
 import * as z from "zod"
 import { shellWord } from "../../base/shell-word.ts"
 import { USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
 
 const savedSchema = z.array(z.object({ family: z.literal([4, 6]), rules: z.array(z.string()) }))
-const FAMILIES = [4, 6] as const
 /** The most lost rules that are remembered in each family. Each reload may lose others. */
 const LOST_MAX = 1_024
 

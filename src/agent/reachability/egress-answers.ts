@@ -7,6 +7,7 @@ import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { gatewaysOf } from "../../model/networks/network.ts"
 import { verdictOnEgress } from "../../model/rules/egress-verdict.ts"
 import type { Verdict } from "../../model/rules/verdict.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { AgentContext } from "../components.ts"
 import { unfilteredInterfaces } from "../dataplane/containers/unfiltered-interfaces.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
@@ -48,7 +49,7 @@ export async function lookUp(host: Host, { endpointId, name, family }: LookUpTas
   const networks = endpoints.flatMap(({ networkId }) => host.clusterState.networks.get(networkId) ?? [])
   const [gateway] = networks.sort((a, b) => Number(a.internal) - Number(b.internal)).flatMap(gatewaysOf)
   if (!gateway) return { why: "none of its networks has a name server" }
-  for (const each of family ? [family] : ([4, 6] as const)) {
+  for (const each of family ? [family] : FAMILIES) {
     const result = await ask(host, { netns, gateway }, name, each)
     if (result) return result
   }

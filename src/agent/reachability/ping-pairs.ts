@@ -9,6 +9,7 @@ import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint
 import { foldName } from "../../model/names.ts"
 import type { PingPairView, PingRequest } from "../../model/diagnostics/ping.ts"
 import { notFound } from "../../model/lookup.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 
 export interface PingPair {
   source: EndpointRecord
@@ -93,9 +94,7 @@ function pairBetween(
   verb: Verb,
 ): PingPair {
   if (target.ip === null) throw noAddress(target.name, clusterState.nameOf("networks", target.networkId), verb)
-  const common = ([4, 6] as const).filter(
-    (each) => addressOf(source, each) !== null && addressOf(target, each) !== null,
-  )
+  const common = FAMILIES.filter((each) => addressOf(source, each) !== null && addressOf(target, each) !== null)
   const chosen = family ?? common[0] ?? 4
   if (!common.includes(chosen))
     throw familyMissing(addressOf(source, chosen) === null ? source.name : target.name, chosen, verb)

@@ -14,6 +14,7 @@ import {
   type UdpCaptureOptions,
   watchVxlan,
 } from "../../linux/net/ip-sockets.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Family, familyOf, ipBytes, ipText } from "../../model/addresses/ip.ts"
@@ -82,7 +83,7 @@ export function openProbeSocket(
   { filter = PATH_PROBES, probeLog }: { filter?: Filter; probeLog?: ProbeLog },
 ): ProbeSocket {
   const captures = new Map<Family, UdpCapture>()
-  for (const family of [4, 6] as const) {
+  for (const family of FAMILIES) {
     const failed = (error: unknown) => {
       captures.get(family)?.close()
       captures.delete(family)

@@ -8,6 +8,7 @@ import { isSameVerdict, isSilent, type Reach, type Verdict } from "../../model/s
 import { blockedTag, type HealthPacket, memberTag, stalledTag } from "../../model/services/health-packet.ts"
 import { checkResultOf } from "../../model/services/members.ts"
 import { memberId } from "../../model/services/service.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { KernelProbe } from "../../packets/kernel-probe.ts"
 import type { PeerPath } from "./peer-paths.ts"
 
@@ -165,7 +166,7 @@ export class PeerState {
     if (answer.part < answer.parts) this.#parts.set(answer.part, answer)
     if (answer.parts === 0 || this.#parts.size < answer.parts) return false
     this.#passing = new Map(this.#parts.values().flatMap(({ entries }) => entries))
-    const blocked = ([4, 6] as const).filter((family) => this.#passing.has(blockedTag(family)))
+    const blocked = FAMILIES.filter((family) => this.#passing.has(blockedTag(family)))
     if (!Bun.deepEquals(blocked, this.blockedFamilies)) this.blockedFamilies = blocked
     this.#parts.clear()
     this.version = answer.version

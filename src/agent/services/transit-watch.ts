@@ -8,6 +8,7 @@ import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import type { ServicePortState } from "../../model/services/ports.ts"
 import { GATEWAY_NUMBER, gatewayAddress, pairAddress, transitMac } from "../../model/services/transit.ts"
 import { TRANSIT_PORT_NAME } from "../../overlay/services/transits.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { AgentContext, Component } from "../components.ts"
 import type { PublishedPorts } from "../dataplane/published-ports.ts"
 import type { HostProber } from "../forwarding/host-prober.ts"
@@ -41,7 +42,7 @@ export class TransitWatch implements Component {
     const { publishedPorts, clock } = this.deps
     if (publishedPorts.servicePorts === this.#ports) return
     this.#ports = publishedPorts.servicePorts
-    for (const family of [4, 6] as const) {
+    for (const family of FAMILIES) {
       const isNeeded = this.#portsWithMembers(family).length > 0
       if (isNeeded === this.#monitors.has(family)) continue
       this.#monitors.get(family)?.close()

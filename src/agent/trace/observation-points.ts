@@ -3,6 +3,7 @@ import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/ke
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { TraceEnd, TracePacket, TracePlace, TraceSighting, TraceTask } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { any, vxlanCondition } from "../../packets/filter/condition.ts"
 import { readTtlAndPort } from "../../packets/trace-mark.ts"
@@ -125,8 +126,6 @@ function placeOf({ netns: own, bridge, task }: LocalEnd, netns: NamespacePath, d
 
 function filterOf({ network, vxlanPort }: LocalEnd, marks: MarkReader): Uint8Array {
   const inner = (at: number) => marks.condition(at)
-  const tunnels = ([4, 6] as const).map((family) =>
-    vxlanCondition({ family, port: vxlanPort, vnis: [network.vni], inner }),
-  )
+  const tunnels = FAMILIES.map((family) => vxlanCondition({ family, port: vxlanPort, vnis: [network.vni], inner }))
   return compileFilter(any([inner(0), ...tunnels]), SNAPLEN_BYTES, "any")
 }

@@ -31,8 +31,8 @@ import {
 import type { Chain } from "../tables/table.ts"
 import { ACCEPT, DROP, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { DROP_FOREIGN } from "../firewall/vxlan-filter.ts"
-import { ETHERTYPE } from "../../packets/fields.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { ETHERTYPE, FAMILIES } from "../../packets/fields.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { CONSUL_PORT } from "../../model/networks/consul-mode.ts"
 import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-changes.ts"
 import { SHARED_RANGES } from "../../model/rules/open-part.ts"
@@ -200,7 +200,7 @@ function destinationRules({ closedSubnets = [], hasRouter, routerPorts = [] }: O
     ...[...closedSubnets, ...SHARED_RANGES].map((subnet) => rule([daddr(subnet)], ACCEPT)),
     ...(hasRouter ? [rule([memberOf("routers", OIFNAME)], ACCEPT)] : []),
     ...routerPorts.flatMap(({ device, sources }) => sources.map((each) => rule([oif(device), daddr(each)], ACCEPT))),
-    ...([4, 6] as const).map((family) => rule([network(family), memberOf("ports", OIFNAME)], DROP)),
+    ...FAMILIES.map((family) => rule([network(family), memberOf("ports", OIFNAME)], DROP)),
   ]
 }
 
@@ -273,7 +273,7 @@ export function listedPortRules(): FirewallRule[] {
 
 /** Returns the set elements that list a bridge's ports with their MACs and addresses. */
 export function contentsOf(ports: readonly AntiSpoofPort[]): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   const add = (set: SetName, key: string) => setOf(contents, set).set(key, "")
   for (const port of ports) {
     const name = deviceNameBytes(port.device).toHex()

@@ -9,7 +9,7 @@ import { CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE } from "../../model/kernel/data
 import { hostOrder } from "../../netlink/nft-rules.ts"
 import { daddr, iif, linkKind, memberOf, not, oif, TO_OTHER_HOST } from "../firewall/matches.ts"
 import { DROP, rule } from "../firewall/rule.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { type Table, creationOf, FAMILY_NUMBERS } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
@@ -69,7 +69,7 @@ export function tryGate(): void {
 
 /** The gate lists interfaces by index, because Docker gives the name of a removed interface to the next one. */
 export function gateContents(openIndexes: readonly number[]): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   for (const index of openIndexes) setOf(contents, OPEN_SET).set(hostOrder(index).toHex(), "")
   return contents
 }

@@ -7,6 +7,7 @@ import { CONTAINER_PORTS_TABLE, type ContainerPortsState } from "../../model/ker
 import { FAMILY_BRIDGE, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { readElements } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes } from "../../netlink/nft-rules.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { contentsOf, listedPortRules, PORT_SETS } from "../anti-spoof/rules.ts"
 import { iif, memberOf, not, saddr } from "../firewall/matches.ts"
 import { DROP, rule } from "../firewall/rule.ts"
@@ -46,7 +47,7 @@ const KEY = { mac: 32, macEnd: 44, address: 48 }
 /** Reads the installed table back. */
 export function readPorts(socket: NetfilterSocket): ContainerPortsState {
   const keysOf = (set: string) => [...readElements(socket, FAMILY_BRIDGE, PORTS_TABLE.name, set).keys()]
-  const sources = ([4, 6] as const).flatMap((family) =>
+  const sources = FAMILIES.flatMap((family) =>
     keysOf(`ipv${family}`).map((key) => ({
       device: deviceOf(key),
       address: formatIp({ family, value: BigInt(`0x${key.slice(KEY.address)}`) }),

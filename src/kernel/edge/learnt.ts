@@ -12,8 +12,8 @@ import {
   type NftChange,
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, readElements, readExpiry } from "../../netlink/nft-elements.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
-import { FAMILIES } from "../flows/tables.ts"
 import { type CompiledClient, familyOfHex, TAG_CHARS } from "./clients.ts"
 import { learntSet } from "./table.ts"
 

@@ -14,7 +14,7 @@ import { FAMILY_INET, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, readElements } from "../../netlink/nft-elements.ts"
 import { type Field, inRange, verdictByMap } from "../../netlink/nft-rules.ts"
 import type { MapType } from "../../netlink/nft-sets.ts"
-import { PROTOCOL, readUint16, uint16 } from "../../packets/fields.ts"
+import { FAMILIES, PROTOCOL, readUint16, uint16 } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { PORT_PROBES } from "../firewall/forwarding-records.ts"
 import { connectionSaddr, l4proto, originalDaddr, TCP_ANSWER } from "../firewall/matches.ts"
@@ -23,7 +23,6 @@ import { type Contents, NO_CONTENTS, setOf } from "../tables/contents.ts"
 import { ruleComments } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
-const FAMILIES = [4, 6] as const
 const BASE_CHAIN = { name: "published", hook: "forward", priority: IP_PRIORITY.mangle } as const
 const CHAINS = { entering: "published-entering", arriving: "published-arriving", refused: UNLISTED_CHAIN }
 const SOURCES_PREFIX = "published-from-"

@@ -18,6 +18,7 @@ import { NOT_PUBLIC } from "../../model/nodes/node-addresses.ts"
 import { AZURE_PLATFORM } from "../../model/rules/outside.ts"
 import { type Field, tagField } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { PROBE_MARKS } from "../../packets/forwarding-probe.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { isProbe } from "../firewall/forwarding-records.ts"
@@ -50,7 +51,7 @@ import {
   rule,
   update,
 } from "../firewall/rule.ts"
-import { FAMILIES, flowSets, HOST_FLOW_KINDS, READ_SET, recordAllowed, recordRefused } from "../flows/tables.ts"
+import { flowSets, HOST_FLOW_KINDS, READ_SET, recordAllowed, recordRefused } from "../flows/tables.ts"
 import { type Contents, merged, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
 import { PUBLISHED_MAPS, publishedContents } from "./published.ts"

@@ -14,6 +14,7 @@
  */
 import type { Family } from "../../model/addresses/ip.ts"
 import * as nft from "../../netlink/nft-rules.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import {
   ADDRESS_FIELDS,
   CLIENT_PORTS,
@@ -42,7 +43,7 @@ import {
   toText,
   update,
 } from "../firewall/rule.ts"
-import { EXCLUDE, FAMILIES, flowSet, IS_EXCLUDED, IS_FIRST } from "../flows/tables.ts"
+import { EXCLUDE, flowSet, IS_EXCLUDED, IS_FIRST } from "../flows/tables.ts"
 import { IS_SWAPPED } from "../rules/connection-chains.ts"
 import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "../rules/marks.ts"
 import type { Table } from "../tables/table.ts"

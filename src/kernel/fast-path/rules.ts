@@ -9,7 +9,7 @@ import type { FastPathEndpoint, FastPathPart } from "../../model/kernel/fast-pat
 import { keyPart, markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import type { ExpiringSet, MapType, SetKey } from "../../netlink/nft-sets.ts"
-import { PROTOCOL, uint16 } from "../../packets/fields.ts"
+import { FAMILIES, PROTOCOL, uint16 } from "../../packets/fields.ts"
 import { DROP_FOREIGN } from "../firewall/vxlan-filter.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import {
@@ -39,7 +39,7 @@ import {
   setPriority,
   update,
 } from "../firewall/rule.ts"
-import { ATTEMPTS, FAMILIES, flowSet, openedSet, seenSet } from "../flows/tables.ts"
+import { ATTEMPTS, flowSet, openedSet, seenSet } from "../flows/tables.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
 import {

@@ -9,6 +9,7 @@ import type { Family } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { DELETE_RULE, GET_RULE, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { FROM_TRANSIT } from "../services/ports/rules.ts"
 import { hairpinRules } from "./hairpin.ts"
 import { ctState } from "./matches.ts"
@@ -26,7 +27,6 @@ const PLACE = [text(RULE.table, TABLE), text(RULE.chain, CHAIN)]
  * services.
  */
 const OF_SERVICES = rule([FROM_TRANSIT, ctState("DNAT")], ACCEPT, "port of a service")
-const FAMILIES = [4, 6] as const
 
 type Needs = Pick<FirewallState, "servicePorts" | "gatewayBridge">
 

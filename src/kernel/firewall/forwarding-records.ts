@@ -20,7 +20,7 @@ import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import type { Field } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
-import { uint32 } from "../../packets/fields.ts"
+import { FAMILIES, uint32 } from "../../packets/fields.ts"
 import { MARK_OFFSETS, NONCE_OFFSETS, PROBE_MARKS, PROBE_PORTS } from "../../packets/forwarding-probe.ts"
 import { FROM_TRANSIT, TO_TRANSIT } from "../services/ports/rules.ts"
 import type { Chain } from "../tables/table.ts"
@@ -228,7 +228,7 @@ function leavingRules(egress: FirewallState["egress"]): FirewallRule[] {
     // Untracked VXLAN packets and established connections leave the chain at its first rule.
     ...(egress ? [rule([not(IS_NEW), not(saddr(egress.subnet))], ACCEPT), ...sourceFilterChain(egress).rules] : []),
     rule([not(IS_NEW)], ACCEPT),
-    ...([4, 6] as const).map((family) =>
+    ...FAMILIES.map((family) =>
       rule(
         [network(family), l4proto("tcp"), PROBE_SHAPES.tcp, hasMark("tcp", PROBE_MARKS.inHost)],
         update(SOURCE_SETS[family], [{ ct: "sport" }, ADDRESS_FIELDS.saddr[family]]),

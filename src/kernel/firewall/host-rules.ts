@@ -10,6 +10,7 @@ import {
   TABLES,
   USER_CHAIN,
 } from "../../model/kernel/firewall.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import { BackendChoice, legacyPlace, ownTables, PLACES, sharedTables } from "./backends.ts"
 import { DOCKER_CHAIN, withHairpin } from "./hairpin.ts"
@@ -43,7 +44,6 @@ import {
 import { heldBack, heldInFormer, leftBehind, type UserRulesReader } from "./user-chains.ts"
 import type { Problem } from "../../model/problem.ts"
 
-const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
 
 /**

@@ -1,5 +1,6 @@
 /** Finds changes of the rules of iptables-legacy, which the kernel does not report. */
 import { runInBackground, type Steps } from "../../base/steps.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { hasIptables, saveLegacyRules, saveRules, usesLegacy } from "./iptables.ts"
 
 export class LegacyRulesPoller {
@@ -36,7 +37,7 @@ export class LegacyRulesPoller {
 function* readRulesText(): Steps<string> {
   try {
     let text = ""
-    for (const family of [4, 6] as const) {
+    for (const family of FAMILIES) {
       if (hasIptables(family)) text += yield* saveRules(family)
       // ovl's rules may still be in iptables-legacy after the host has switched to iptables-nft.
       if (!usesLegacy(family)) text += yield* saveLegacyRules(family)

@@ -22,6 +22,7 @@ import {
 import { isTransitDevice, TRANSIT_RANGES, transitMark, TRANSITS } from "../../model/services/transit.ts"
 import { RT_TABLE_LOCAL, RT_TABLE_MAIN, RTPROT_KERNEL } from "../../netlink/constants.ts"
 import { type NetlinkSocket, route, rule } from "../../netlink/index.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { OVL_PROTOCOL, type OwnRule } from "../routing/by-difference.ts"
 import {
   addMissingRules,
@@ -128,7 +129,7 @@ function uplinkRules(state: RoutedState): OwnRule[] {
  */
 function transitRules(state: RoutedState): OwnRule[] {
   const { request, reply, range } = TRANSIT_PRIORITIES
-  return ([4, 6] as const).flatMap((family) => {
+  return FAMILIES.flatMap((family) => {
     const transits = state.servicePorts?.transits.filter(({ families }) => families.includes(family)) ?? []
     const vpn = vpnOf(state, family)
     const marked = transits.flatMap((transit) => {

@@ -24,7 +24,7 @@ import { needsTracking } from "./tracking-rules.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const TABLE = "ovl-notrack"
-const DELETION = deletionOf({ family: "inet", name: TABLE })
+const DELETION = deletionOf({ name: TABLE })
 /** While packets are tracked, a changed rule set is read this much later: a firewall loads in many transactions. */
 const REREAD_DELAY_MS = 1_000
 /**

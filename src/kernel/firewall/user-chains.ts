@@ -2,6 +2,7 @@
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { NATIVE_TABLE_PREFIX, USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { ownTables, PLACES, sharedTables } from "./backends.ts"
 import type { InstalledTable, RulesPlace } from "./installed-rules.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
@@ -22,7 +23,7 @@ export interface UserChain {
 
 export function* userChains(): Steps<UserChain[]> {
   const found: UserChain[] = []
-  for (const family of [4, 6] as const)
+  for (const family of FAMILIES)
     for (const place of PLACES) {
       const chains = (yield* place.read(family)).get("filter")?.chains
       const rules = chains?.get(USER_CHAIN)
@@ -36,7 +37,7 @@ export type ObsoleteChain = Pick<Problem, "message" | "hint">
 /** Finds the renamed chains that no rule of ovl jumps to any more, each with the command that deletes it. */
 export function* obsoleteUserChains(): Steps<ObsoleteChain[]> {
   const found: ObsoleteChain[] = []
-  for (const family of [4, 6] as const)
+  for (const family of FAMILIES)
     for (const place of PLACES) {
       const filter = (yield* place.read(family)).get("filter")
       if (!filter?.otherChains.has(FORMER_USER_CHAIN)) continue

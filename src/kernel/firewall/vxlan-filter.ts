@@ -6,7 +6,8 @@ import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { FAMILIES } from "../../packets/fields.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { ADDRESS_FIELDS, dport, iif, memberOf, metaPriority, network, not, vniRange } from "./matches.ts"
 import { ACCEPT, type Action, DROP, type FirewallRule, type Match, rule, setPriority } from "./rule.ts"
 
@@ -25,7 +26,7 @@ export const DROP_FOREIGN = rule([IS_FOREIGN], DROP)
 
 /** Returns the elements of `NODE_SETS`. */
 export function nodeElements(vxlan: Vxlan | null | undefined): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   for (const node of vxlan?.members ?? []) setOf(contents, `nodes${familyOf(node)}`).set(ipBytes(node).toHex(), "")
   return contents
 }
@@ -41,7 +42,7 @@ export function vxlanRules(
   { afterNodes = [], isUnrefused = [] }: { afterNodes?: FirewallRule[]; isUnrefused?: Match[] },
 ): FirewallRule[] {
   const toPort = dport("udp", port)
-  const fromNodes = ([4, 6] as const).map((family) => {
+  const fromNodes = FAMILIES.map((family) => {
     const isNode = memberOf(`nodes${family}`, ADDRESS_FIELDS.saddr[family])
     return rule([toPort, network(family), isNode, not(iif(EGRESS_BRIDGE_NAME))], ACCEPT)
   })

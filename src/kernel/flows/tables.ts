@@ -14,6 +14,7 @@ import { VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { FLOW_RETENTION_MS, FLOWS_MAX, VERDICTS, type Verdict } from "../../model/flows/flow.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { REFUSED_MARK } from "../rules/marks.ts"
 import {
   CLIENT_PORTS,
@@ -50,7 +51,6 @@ export const FLOWS_TABLE = "ovl_flows"
  * rewritten.
  */
 export const READ_SET = "read"
-export const FAMILIES = [4, 6] as const
 
 export const seenSet = (verdict: Verdict, family: Family) => `${verdict}_seen${family}`
 export const openedSet = (verdict: Verdict, family: Family) => `${verdict}_opened${family}`

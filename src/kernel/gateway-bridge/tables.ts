@@ -28,7 +28,7 @@ import {
   rule,
   sequence,
 } from "../firewall/rule.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
@@ -68,7 +68,7 @@ export function translationContents(
   { gateway, addresses, tcpPorts }: PortTranslation,
   mayWritePayload: boolean,
 ): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   const published = [rule([HAS_SOCKET], RETURN)]
   for (const original of gateway.addresses) {
     const family = familyOf(original)

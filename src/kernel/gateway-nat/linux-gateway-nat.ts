@@ -7,6 +7,7 @@ import { BRIDGE_NAME, deviceSysctl, type NamespacePath } from "../../model/kerne
 import type { GatewayPath } from "../../model/kernel/gateway-nat.ts"
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { link, type NetlinkSocket, route, rule } from "../../netlink/index.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import type { GatewayNatDriver } from "../drivers.ts"
 import { ensureObjects, type NamespaceObject, sysctlObject } from "../namespaces/objects.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
@@ -31,7 +32,7 @@ export function linuxGatewayNat(context: TableContext): GatewayNatDriver {
       const onlyAdds = !mayRemove && table.difference(contents) !== null
       if (onlyAdds) table.changeElements(new Map(), contents.elements)
       const written = !onlyAdds && table.ensure(contents) ? [`table ${table.name}`] : []
-      for (const family of [4, 6] as const) {
+      for (const family of FAMILIES) {
         const own = paths.filter(({ address }) => familyOf(address) === family)
         const objects = [...routeObjects(socket, family, own), ...ruleObjects(socket, family, own, mayRemove)]
         written.push(...ensureObjects([...objects, ...sysctlObjects(ns, family, own)]))

@@ -6,12 +6,13 @@ import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { GATEWAY_EGRESS_PREFIX, GATEWAY_NAT_TABLE, type GatewayPath } from "../../model/kernel/gateway-nat.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 import { dnatByMaps, markByInputInterface } from "../../netlink/nft-rules.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { ADDRESS_FIELDS, ctState, iif, not, oif } from "../firewall/matches.ts"
 import { type Action, DROP, MASQUERADE, rule, sequence, setMark } from "../firewall/rule.ts"
-import { EXCLUDE, FAMILIES } from "../flows/tables.ts"
+import { EXCLUDE } from "../flows/tables.ts"
 import { ALLOWED_MARK } from "../rules/marks.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
 
 const FROM_HOST = iif({ prefix: GATEWAY_EGRESS_PREFIX })
@@ -59,7 +60,7 @@ export const NAT_TABLE: Table = {
 }
 
 export function natContents(paths: readonly GatewayPath[]): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   for (const { address, egressAddress } of paths)
     setOf(contents, containersMap(familyOf(address))).set(addressHex(egressAddress), addressHex(address))
   return contents

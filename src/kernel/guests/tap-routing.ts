@@ -16,7 +16,7 @@ import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
-import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
+import { FAMILIES, IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
 import { ctMark, iif, IS_REPLY, l4proto, metaMark, network, not, oif, payload, TCP_SYN } from "../firewall/matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import {
@@ -82,7 +82,7 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
 
 /** Marks packets that expire here. "Time exceeded" inherits the mark, and so goes to the guest instead of loopback. */
 function expiryTable(): Table {
-  const rules = ([4, 6] as const).map((family) =>
+  const rules = FAMILIES.map((family) =>
     rule([iif(GUEST_DEVICE), network(family), payload("network", HOP_LIMIT_AT[family], [1])], setMark(EXPIRED_MARK)),
   )
   const chain: Chain = { name: "expiry", hook: "prerouting", priority: IP_PRIORITY.filter, rules }
@@ -159,7 +159,7 @@ function firewall(state: GuestState, routed: readonly string[]): NamespaceObject
  */
 function mssRules(mtu: number): FirewallRule[] {
   const mssOf = (family: Family) => mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES
-  return ([4, 6] as const).map((family) => rule([network(family), TCP_SYN], clampMss(mssOf(family))))
+  return FAMILIES.map((family) => rule([network(family), TCP_SYN], clampMss(mssOf(family))))
 }
 
 /**

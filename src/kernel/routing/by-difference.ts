@@ -2,6 +2,7 @@
 import { nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { type NetlinkSocket, route, rule } from "../../netlink/index.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 
 export const ROUTES_TABLE = 4790
 /** `proto 111` marks ovl's rules. /etc/iproute2/rt_protos gives the number no name. */
@@ -59,7 +60,7 @@ function commandOf(verb: string, { dst, via, type, table }: route.RouteSpec): st
 /** Adds the missing routing rules in the given order, and then deletes the surplus rules in reverse order. */
 export function applyRules(socket: NetlinkSocket, rules: readonly OwnRule[]): string[] {
   const wanted = rules.map((each) => ({ ...each, protocol: OVL_PROTOCOL }))
-  const installed = ([4, 6] as const).flatMap((family) => ownRules(socket, family))
+  const installed = FAMILIES.flatMap((family) => ownRules(socket, family))
   const isDone = (change: typeof rule.add, harmless: string) => (each: OwnRule) =>
     nullOnErrno([harmless, "EAFNOSUPPORT"], () => change(socket, each)) !== null
   const added = onlyIn(wanted, installed).filter(isDone(rule.add, "EEXIST"))

@@ -7,6 +7,7 @@ import { bareIp, familyOf, hostPrefix, parseSubnet, subnetContainsSubnet } from 
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { WorkloadRoutes } from "../../model/routing/workload-routes.ts"
 import { type Address, type Link, route } from "../../netlink/index.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { ctState, daddr, IS_REPLY, l4proto, not, oif, sport, TCP_ANSWER } from "../firewall/matches.ts"
 import { ACCEPT, type FirewallRule, jump, REJECT_TCP, REJECT_UDP, rule, setMark } from "../firewall/rule.ts"
 import type { Contents } from "../tables/contents.ts"
@@ -73,7 +74,7 @@ export function returnPath(found: FoundState, state: WorkloadRoutes): ReturnPath
 function guestReturnPath(): ReturnPath {
   const marks = [rule([ctState("DNAT"), IS_REPLY], setMark(ROUTES_TABLE))]
   return {
-    rules: ([4, 6] as const).map((family) => ({ ...TO_MAIN, family, mark: ROUTES_TABLE, mask: 0xffff_ffff })),
+    rules: FAMILIES.map((family) => ({ ...TO_MAIN, family, mark: ROUTES_TABLE, mask: 0xffff_ffff })),
     contents: { chains: new Map([["prerouting", marks]]), elements: new Map() },
   }
 }

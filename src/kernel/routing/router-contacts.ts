@@ -8,13 +8,12 @@ import { DELETE_ELEMENT, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, dumpElements, timedElements } from "../../netlink/nft-elements.ts"
 import type { Field } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
-import { PROTOCOL } from "../../packets/fields.ts"
+import { FAMILIES, PROTOCOL } from "../../packets/fields.ts"
 import { ctState, iif, IS_REPLY, l4proto, memberOf, network, oif } from "../firewall/matches.ts"
 import { type FirewallRule, rule, update } from "../firewall/rule.ts"
 import { FAMILY_NUMBERS } from "../tables/table.ts"
 
 export const ROUTER_TABLE = "ovl"
-const FAMILIES = [4, 6] as const
 const TIMEOUTS_MS = { answered: 86_400_000, asked: 30_000 } as const
 /** The most servers that a router remembers in each family. */
 export const CONTACTS_MAX = 256

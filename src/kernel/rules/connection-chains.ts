@@ -8,6 +8,7 @@
  */
 import type { Family } from "../../model/addresses/ip.ts"
 import * as nft from "../../netlink/nft-rules.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import {
   CLIENT_PORTS,
   LOW_PORTS,
@@ -91,7 +92,7 @@ export function baseTable(): Table {
 export function refusalChain(): [string, FirewallRule[]] {
   const hasEnded = [metaMark(REFUSED_MARK), not(ctMark(0)), TCP_ANSWER]
   const forServices = mayWritePayload()
-    ? ([4, 6] as const).map((family) => restoreDestination(family, hasEnded))
+    ? FAMILIES.map((family) => restoreDestination(family, hasEnded))
     : [rule([...hasEnded, not(IS_REPLY), ctState("DNAT")], sequence(setConnectionMark(ENDED), DROP))]
   const rules = [rule([metaMark(ALLOWED_MARK)], ACCEPT), ...forServices, rule(hasEnded, REJECT_TCP), rule([], DROP)]
   return ["refuse", rules]

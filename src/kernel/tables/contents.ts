@@ -42,6 +42,11 @@ export interface Contents {
 
 export const NO_CONTENTS: Contents = { chains: new Map(), elements: new Map() }
 
+/** Empty contents for the caller to fill. */
+export function newContents(): Contents {
+  return { chains: new Map(), elements: new Map() }
+}
+
 /**
  * Merges two collections of chains, sets and elements. The chains of `second` may jump to the chains of `first`. No set
  * may have elements in both.

@@ -30,7 +30,7 @@ import {
   TO_THIS_HOST,
 } from "../firewall/matches.ts"
 import { ACCEPT, type Action, DROP, rule, sequence } from "../firewall/rule.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import type { Table } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
@@ -122,7 +122,7 @@ const portKey = (port: number) => keyPart(port, 2)
 const portValue = (port: number) => Buffer.from(uint16(port)).toHex()
 
 function contentsOf(pairs: readonly BoundPair[]): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   const addDirection = (from: Binding, to: Binding) => {
     const sender =
       addressHex(from.source.address) + portKey(from.source.port) + addressHex(from.local) + portKey(to.port)

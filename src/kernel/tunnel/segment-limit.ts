@@ -5,7 +5,7 @@
 import { SEGMENT_LIMIT_TABLE } from "../../model/kernel/firewall.ts"
 import { type NamespacePath, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { link } from "../../netlink/index.ts"
-import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
+import { FAMILIES, IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
 import { network, TCP_SYN } from "../firewall/matches.ts"
 import { clampMss, rule } from "../firewall/rule.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
@@ -17,7 +17,7 @@ const PRIORITY = -10
 
 function tableOf(mtu: number | null): Table {
   const rulesOf = (bytes: number) =>
-    ([4, 6] as const).map((family) =>
+    FAMILIES.map((family) =>
       rule([network(family), TCP_SYN], clampMss(bytes - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES)),
     )
   const hook = { name: "from-vxlan", hook: "ingress", device: VXLAN_NAME, priority: PRIORITY } as const

@@ -36,7 +36,7 @@ import {
 } from "../firewall/matches.ts"
 import type { Table } from "../tables/table.ts"
 import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
 import { type Keeper, KEPT_SENDERS_TABLE } from "../firewall/keeper.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
@@ -129,7 +129,7 @@ function refusal(cause: LinuxError): OvlError {
 }
 
 function contentsOf({ unlimited, limited }: TunnelSenders): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   for (const address of unlimited) setOf(contents, "unlimited").set(addressHex(address), "")
   for (const sender of limited) {
     const chain = `from-${sender.address}`

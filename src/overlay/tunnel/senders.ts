@@ -8,6 +8,7 @@ import { pairAddress, SECURE_TRANSIT } from "../../model/services/transit.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 import type { LimitedSender, TunnelSenders } from "../../model/tunnel/senders.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { nodeNumbers } from "../services/transits.ts"
 
 /**
@@ -28,7 +29,7 @@ export function tunnelSenders(
     const vnis = networks.filter(({ tenant }) => mayServe(node, tenant)).map(({ vni }) => vni)
     const vni = servicesOn(clusterState, node)[0]?.transit?.vni
     const ends = [numbers.get(nodeId)!, numbers.get(node.id)!] as const
-    const pairs = ([4, 6] as const).map((family) => pairAddress(SECURE_TRANSIT, family, ...ends))
+    const pairs = FAMILIES.map((family) => pairAddress(SECURE_TRANSIT, family, ...ends))
     return { address: node.tunnel!.address, vnis: vnis.sort((a, b) => a - b), transit: vni ? { vni, pairs } : null }
   }
   const unlimited = peers.filter(({ tenants }) => !tenants)

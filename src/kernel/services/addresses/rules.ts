@@ -13,7 +13,7 @@ import { isUnshiftedRange, type ServicesState, type VirtualAddress } from "../..
 import { jumpValue, keyPart, markPart, portValue } from "../../../netlink/nft-elements.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
 import type { MapType, SetKey } from "../../../netlink/nft-sets.ts"
-import { PROTOCOL } from "../../../packets/fields.ts"
+import { FAMILIES, PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex } from "../../firewall/conntrack.ts"
 import {
   ADDRESS_FIELDS,
@@ -38,12 +38,11 @@ import {
   toNetlink,
   toText,
 } from "../../firewall/rule.ts"
-import { type Contents, setOf } from "../../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
 import { mayWritePayload } from "../../tables/payload-writes.ts"
 import { IP_PRIORITY } from "../../../netlink/nft-changes.ts"
 
-const FAMILIES = [4, 6] as const
 const CLEAR_MARK = setMark(0)
 const RESERVED_PORT = 1_023
 const COUNTER_RULES_KEPT_MAX = 1_024
@@ -160,7 +159,7 @@ function errorSourceByNat(): FirewallRule {
 
 /** Returns the chains and elements of the table that depend on the services. */
 export function contentsOf({ addresses, members }: ServicesState): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   for (const address of addresses) addAddress(contents, address)
   for (const { ip, isLocal } of members)
     if (isLocal) setOf(contents, `self${familyOf(ip)}`).set(addressHex(ip).repeat(2), "")

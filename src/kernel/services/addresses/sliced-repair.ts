@@ -10,7 +10,7 @@ import { FAMILY_INET, GET_CHAIN, GET_RULE, type NetfilterSocket } from "../../..
 import { type MapElements, readElementsInSteps } from "../../../netlink/nft-elements.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
 import { type FirewallRule, rule } from "../../firewall/rule.ts"
-import { type Contents, NO_CONTENTS, setOf } from "../../tables/contents.ts"
+import { type Contents, newContents, NO_CONTENTS, setOf } from "../../tables/contents.ts"
 import type { OwnedTable } from "../../tables/owned-table.ts"
 import { commentOf } from "../../tables/table.ts"
 import { baseTable, chainOf, contentsOf } from "./rules.ts"
@@ -59,7 +59,7 @@ export class SlicedRepair {
       if (!(yield* this.#write(NO_CONTENTS, contents))) return
     }
     for (const slice of slicesOf(jumps, () => 1)) {
-      const contents: Contents = { chains: new Map(), elements: new Map() }
+      const contents = newContents()
       for (const [map, key, value] of slice) setOf(contents, map).set(key, value)
       if (!(yield* this.#write(NO_CONTENTS, contents))) return
     }
@@ -117,7 +117,7 @@ export class SlicedRepair {
   }
 
   #take(owners: readonly string[], chains: readonly string[]): Contents {
-    const found: Contents = { chains: new Map(), elements: new Map() }
+    const found = newContents()
     for (const owner of owners) {
       for (const [set, elements] of this.#elements.get(owner) ?? [])
         for (const [key, value] of elements) setOf(found, set).set(key, value)

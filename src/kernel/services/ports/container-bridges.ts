@@ -5,6 +5,7 @@
  */
 import { EGRESS_BRIDGE_NAME } from "../../../model/kernel/dataplane.ts"
 import { link, type NetlinkSocket, route } from "../../../netlink/index.ts"
+import { FAMILIES } from "../../../packets/fields.ts"
 
 /**
  * Implements `Kernel.containerBridges`. Other bridges are left out, because their clients may be outside hosts, which
@@ -14,8 +15,7 @@ export function containerBridges(socket: NetlinkSocket): string[] {
   const bridges = link.list(socket, { kind: "bridge" }).filter(({ name }) => name !== EGRESS_BRIDGE_NAME)
   if (bridges.length === 0) return []
   const withOtherPorts = link.list(socket).flatMap(({ kind, master }) => (kind === "veth" ? [] : master))
-  const uplinks = ([4, 6] as const)
-    .flatMap((family) => route.list(socket, { family, table: "all" }))
+  const uplinks = FAMILIES.flatMap((family) => route.list(socket, { family, table: "all" }))
     .filter(({ dst }) => dst === "default")
     .flatMap((one) => [one, ...one.paths].map(({ index }) => index))
   const others = new Set([...withOtherPorts, ...uplinks])

@@ -15,7 +15,7 @@ import {
 } from "../../../model/services/transit.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
 import type { MapType, SetKey } from "../../../netlink/nft-sets.ts"
-import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../../packets/fields.ts"
+import { FAMILIES, IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../../packets/fields.ts"
 import {
   ADDRESS_FIELDS,
   ctState,
@@ -52,7 +52,6 @@ import {
   snat,
 } from "../../firewall/rule.ts"
 
-const FAMILIES = [4, 6] as const
 export const FROM_TRANSIT = iif({ prefix: TRANSIT_DEVICE_PREFIX })
 export const TO_TRANSIT = oif({ prefix: TRANSIT_DEVICE_PREFIX })
 const PORT = [{ meta: "l4proto" }, DESTINATION_PORT] as const

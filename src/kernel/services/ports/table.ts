@@ -16,7 +16,7 @@ import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
 import { DESTINATION_PORT, l4proto } from "../../firewall/matches.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
-import { type Contents, setOf } from "../../tables/contents.ts"
+import { type Contents, newContents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
 import { baseTable, limitedRanges, type PortJumps, rangeChains } from "./rules.ts"
 import { OwnedTable } from "../../tables/owned-table.ts"
@@ -138,7 +138,7 @@ function contentsOf({
   bridges,
   limited = [],
 }: Omit<ServicePortsState, "transits" | "isCached">): Contents {
-  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const contents = newContents()
   for (const address of nodeAddresses) setOf(contents, `nodes${familyOf(address)}`).set(addressHex(address), "")
   for (const device of bridges) setOf(contents, "bridges").set(deviceNameBytes(device).toHex(), "")
   for (const entry of limited) addLimited(contents, entry)
