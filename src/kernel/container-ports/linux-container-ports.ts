@@ -6,7 +6,7 @@ import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, markedId } from "../../model/kernel/dataplane.ts"
 import { addr, type Link, link, type NetlinkSocket } from "../../netlink/index.ts"
 import type { ContainerPortsDriver } from "../drivers.ts"
-import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
+import { OwnedTable, removeHostTable, type TableContext } from "../tables/owned-table.ts"
 import { BLOCK_TABLE, GATE_TABLES, gateContents } from "./gate.ts"
 import { DOCKER_PORT_PREFIX, portContents, PORTS_TABLE, readPorts } from "./table.ts"
 
@@ -33,8 +33,7 @@ export function linuxContainerPorts(context: TableContext): ContainerPortsDriver
 
 /** Removes the table, and returns a line if it existed. */
 export function removeContainerPorts(): string[] {
-  const table = new OwnedTable(HOST_NAMESPACE, PORTS_TABLE)
-  return table.ensure(null) ? [`nf_tables ${table.name}`] : []
+  return removeHostTable(PORTS_TABLE)
 }
 
 /** Returns the indexes of a container's veths, except those whose port on another program's bridge is not bound. */

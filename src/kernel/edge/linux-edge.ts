@@ -28,7 +28,7 @@ import {
   rewriteChanges,
 } from "../tables/contents.ts"
 import { networkTable } from "../tables/network-table.ts"
-import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
+import { OwnedTable, removeHostTable, type TableContext } from "../tables/owned-table.ts"
 import { creationOf, deletionOf, ruleCreations } from "../tables/table.ts"
 import { type CompiledClient, compileClient, elementsOf, isOfClients } from "./clients.ts"
 import { installedKeys, type LearntPlan, LearntSets, readLeftMs } from "./learnt.ts"
@@ -222,5 +222,5 @@ function clientContents(clients: Clients, installed?: ReadonlyMap<string, unknow
 
 /** Removes the table `inet ovl-edge`, and returns a line if it existed. Call it when the egress bridge is gone. */
 export function removeEdgeTable(): string[] {
-  return new OwnedTable(HOST_NAMESPACE, EDGE_BASE).ensure(null) ? [`nf_tables inet ${EDGE_TABLE}`] : []
+  return removeHostTable(EDGE_BASE)
 }

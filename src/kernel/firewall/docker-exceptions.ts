@@ -8,14 +8,15 @@
 import type { Family } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
-import { DELETE_RULE, GET_RULE, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
+import { DELETE_RULE, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
 import { FAMILIES } from "../../packets/fields.ts"
 import { FROM_TRANSIT } from "../services/ports/rules.ts"
+import { dumpRules } from "../tables/table.ts"
 import { hairpinRules } from "./hairpin.ts"
 import { ctState } from "./matches.ts"
 import { nfFamilyOf, RULE } from "./nft-backend.ts"
 import { ACCEPT, rule, toNetlink } from "./rule.ts"
-import { attributesOf, bytes, text, readString } from "../../netlink/nf-attributes.ts"
+import { bytes, text } from "../../netlink/nf-attributes.ts"
 import { commentText, newRule } from "../../netlink/nft-changes.ts"
 
 const TABLE = "docker-bridges"
@@ -52,11 +53,7 @@ export function applyDockerExceptions(needs: Needs): boolean {
 }
 
 function changesOf(socket: NetfilterSocket, family: Family, { servicePorts, gatewayBridge }: Needs): NftChange[] {
-  const installed = socket
-    .dump(GET_RULE, PLACE, nfFamilyOf(family))
-    .map(attributesOf)
-    // The rules are filtered again, because older kernels list the whole family.
-    .filter((each) => readString(each.get(RULE.table)) === TABLE && readString(each.get(RULE.chain)) === CHAIN)
+  const installed = dumpRules(socket, nfFamilyOf(family), TABLE, CHAIN)
   if (installed.length === 0) return []
   const wanted = [
     ...(servicePorts ? [OF_SERVICES] : []),

@@ -10,7 +10,7 @@ import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { transitMarkChains } from "../services/ports/rules.ts"
 import { compareContents, contentChanges, type Contents, NO_CONTENTS } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
-import { type Chain, creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
+import { type Chain, creationOf, deletionIfExists, deletionOf, hasTable, type Table } from "../tables/table.ts"
 import { fallbackChains, UNMARK_TABLE } from "./fallback-filter.ts"
 import { type Keeper, KEPT_SENDERS_TABLE } from "./keeper.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
@@ -146,17 +146,17 @@ export class KeptTable {
   #write(table: Table, text: string, nodes: Contents, when: { areRulesWritten: boolean; isFirst: boolean }): void {
     const before = this.#installed
     const owner = this.keeper.socket()
-    const deletion = (each: Table) => (hasTable(owner, each) ? [deletionOf(each)] : [])
+
     const changes =
       text === before?.text
         ? contentChanges(table, before.nodes, nodes)
-        : [...deletion(table), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
+        : [...deletionIfExists(owner, table), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
     // Both tables share a transaction, so that a kernel which refuses the kept table gets neither.
     if ((when.areRulesWritten || when.isFirst) && !isIntact(owner)) {
-      const ofExisting = deletion(UNMARK_TABLE)
+      const ofExisting = deletionIfExists(owner, UNMARK_TABLE)
       if (ofExisting.length > 0 || when.isFirst) changes.unshift(...ofExisting, ...creationOf(UNMARK_TABLE))
     }
-    if (before === null) changes.unshift(...deletion(FORMER_UNMARK_TABLE))
+    if (before === null) changes.unshift(...deletionIfExists(owner, FORMER_UNMARK_TABLE))
     if (changes.length > 0) owner.commit(changes, FAMILY_INET)
     this.#installed = { text, nodes }
   }

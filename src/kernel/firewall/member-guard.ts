@@ -13,7 +13,7 @@ import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
 import { type Chain, ruleComments, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
-import { OwnedTable } from "../tables/owned-table.ts"
+import { OwnedTable, removeHostTable } from "../tables/owned-table.ts"
 import { containedByRoute } from "../tunnel/contained-subnets.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
@@ -47,7 +47,7 @@ export function addMissingMemberGuard(members: readonly HostMember[]): void {
  * Returns a line if the table existed.
  */
 export function removeMemberGuard(): string[] {
-  return new OwnedTable(HOST_NAMESPACE, NO_TABLE).ensure(null) ? [`nf_tables inet ${MEMBER_TABLE}`] : []
+  return removeHostTable(NO_TABLE)
 }
 
 /** Returns the subnets of secure networks that only the installed table keeps off the host's other routes. */

@@ -11,17 +11,16 @@ import {
   DELETE_CHAIN,
   DELETE_RULE,
   DELETE_SET,
-  DELETE_TABLE,
   FAMILY_IPV4,
   FAMILY_IPV6,
   GET_CHAIN,
-  GET_RULE,
   GET_TABLE,
   NetfilterSocket,
   type NftChange,
 } from "../../netlink/nfnetlink.ts"
 import { NF_ACCEPT, NF_DROP } from "../../netlink/nft-rules.ts"
 import { changeOfChain, changeOfSet } from "../tables/contents.ts"
+import { deletionOf, dumpRules } from "../tables/table.ts"
 import {
   emptyTable,
   type FamilyChange,
@@ -70,9 +69,10 @@ export function nftPlace(prefix: string): RulesPlace {
         const own = chains.filter((chain) => chain !== USER_CHAIN)
         commit(family, removals(table, jumps, own))
         if (chains.includes(USER_CHAIN)) deleteUnusedChain(family, table, USER_CHAIN)
-        if (chains.includes(GUARD_CHAIN)) deleteUnused(family, () => deletionOfSet(table, BRIDGES_SET))
+        if (chains.includes(GUARD_CHAIN))
+          deleteUnused(family, () => changeOfSet(DELETE_SET, { name: table }, BRIDGES_SET))
         const left = prefix === "" ? undefined : read(family).get(role)
-        if (left?.chains.size === 0 && !left.hasOthers) commit(family, [deletionOfTable(table)])
+        if (left?.chains.size === 0 && !left.hasOthers) commit(family, [deletionOf({ name: table })])
       }),
   }
 }
@@ -87,14 +87,6 @@ function removals(table: string, jumps: readonly InstalledJump[], chains: readon
     ...chains.map((chain) => changeOfChain(DELETE_RULE, { name: table }, chain)),
     ...chains.map((chain) => changeOfChain(DELETE_CHAIN, { name: table }, chain)),
   ]
-}
-
-function deletionOfSet(table: string, set: string): NftChange {
-  return changeOfSet(DELETE_SET, { name: table }, set)
-}
-
-function deletionOfTable(table: string): NftChange {
-  return { type: DELETE_TABLE, attributes: [text(1, table)] }
 }
 
 function commit(family: Family, changes: readonly NftChange[]): void {
@@ -125,13 +117,13 @@ export function deleteUnusedChain(family: Family, table: string, chain: string):
     )
     // A chain whose policy was changed from ACCEPT counts as in use.
     if (own === undefined || dropsByPolicy(own)) return null
-    return { type: DELETE_CHAIN, attributes: [text(CHAIN.table, table), text(CHAIN.name, chain)] }
+    return changeOfChain(DELETE_CHAIN, { name: table }, chain)
   })
 }
 
 /** Deletes a table if it has no chains. */
 export function deleteUnusedTable(family: Family, table: string): void {
-  deleteUnused(family, () => deletionOfTable(table))
+  deleteUnused(family, () => deletionOf({ name: table }))
 }
 
 function deleteUnused(family: Family, deletion: (socket: NetfilterSocket, nfFamily: number) => NftChange | null): void {
@@ -169,14 +161,7 @@ function readTables(socket: NetfilterSocket, nfFamily: number, prefix: string): 
   }
   const filter = tables.get("filter")
   if (filter) filter.handle = handleOfTable(socket, nfFamily, `${prefix}filter`)
-  for (const [role, found] of tables) {
-    const rules = socket.dump(GET_RULE, [text(RULE.table, prefix + role)], nfFamily).map(attributesOf)
-    // Older kernels ignore the table in the request.
-    readRules(
-      rules.filter((rule) => readString(rule.get(RULE.table)) === prefix + role),
-      found,
-    )
-  }
+  for (const [role, found] of tables) readRules(dumpRules(socket, nfFamily, prefix + role), found)
   return tables
 }
 

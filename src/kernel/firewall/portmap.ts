@@ -2,11 +2,11 @@
 import { runBlocking } from "../../base/steps.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
-import { FAMILY_IPV4, FAMILY_IPV6, GET_RULE, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { FAMILY_IPV4, FAMILY_IPV6, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import type { CniAttachment } from "../kernel.ts"
+import { dumpRules } from "../tables/table.ts"
 import { saveRules, usesLegacy } from "./iptables.ts"
 import { RULE } from "./nft-backend.ts"
-import { attributesOf, text, readString } from "../../netlink/nf-attributes.ts"
 import { commentText } from "../../netlink/nft-changes.ts"
 
 /**
@@ -29,12 +29,5 @@ export function hasPortmapRules({ configName, containerId, address }: CniAttachm
 }
 
 function readRules(family: number, table: string, chain?: string): Map<number, Buffer>[] {
-  const place = [text(RULE.table, table), ...(chain ? [text(RULE.chain, chain)] : [])]
-  const rules = NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => socket.dump(GET_RULE, place, family)) ?? []
-  // The rules are filtered again, because older kernels list the whole family.
-  return rules
-    .map(attributesOf)
-    .filter(
-      (rule) => readString(rule.get(RULE.table)) === table && (!chain || readString(rule.get(RULE.chain)) === chain),
-    )
+  return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => dumpRules(socket, family, table, chain)) ?? []
 }

@@ -18,7 +18,7 @@ import { logToGroup } from "../../netlink/nft-rules.ts"
 import { UDP_HEADER_BYTES, uint32 } from "../../packets/fields.ts"
 import { ipsecDrops } from "../causes/ipsec-causes.ts"
 import type { ProbeLog, ProbeLogListener } from "../probes.ts"
-import { creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
+import { creationOf, deletionIfExists, deletionOf, type Table } from "../tables/table.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
 import { l4proto, payload } from "./matches.ts"
 import { rule } from "./rule.ts"
@@ -63,7 +63,7 @@ export class LinuxProbeLog implements ProbeLog {
       })
       this.#owner = NetfilterSocket.open(HOST_NAMESPACE)
       // A saved rule set may have brought back the table without an owner.
-      const deletion = hasTable(this.#owner, TABLE) ? [deletionOf(TABLE)] : []
+      const deletion = deletionIfExists(this.#owner, TABLE)
       this.#owner.commit([...deletion, ...creationOf(TABLE, true)], FAMILY_INET)
       onActive(true)
     } catch (error) {

@@ -2,7 +2,7 @@
 import { tryOr } from "../../base/errors.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { GatewayBridgeDriver } from "../drivers.ts"
-import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
+import { OwnedTable, removeHostTable, type TableContext } from "../tables/owned-table.ts"
 import { mayWritePayload } from "../tables/payload-writes.ts"
 import { reserveSubnets } from "./reserving-routes.ts"
 import { SEGMENTS_TABLE, segmentContents, TRANSLATION_TABLE, translationContents } from "./tables.ts"
@@ -22,8 +22,7 @@ export function linuxGatewayBridge(context: TableContext): GatewayBridgeDriver {
 
 /** Removes the host's table, and returns a line if it existed. */
 export function removeSegmentLimit(): string[] {
-  const table = new OwnedTable(HOST_NAMESPACE, SEGMENTS_TABLE)
-  return table.ensure(null) ? [`nf_tables ${table.name}`] : []
+  return removeHostTable(SEGMENTS_TABLE)
 }
 
 /** Removes a container's table. Errors are ignored, because the container may end at any moment. */

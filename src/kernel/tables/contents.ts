@@ -77,7 +77,7 @@ export function contentChanges(table: Table, before: Contents, after: Contents):
   const written = [...after.chains].flatMap(([name, rules]) => {
     const former = before.chains.get(name) ?? table.chains.find((each) => each.name === name)?.rules
     if (former && rulesText(former) === rulesText(rules)) return []
-    const emptied = former ? { type: DELETE_RULE, attributes: [text(1, table.name), text(2, name)] } : null
+    const emptied = former && chainChange(DELETE_RULE, name)
     const hook = after.hooks?.get(name)
     const created = hook ? newChain(table.name, hook) : chainChange(NEW_CHAIN, name)
     return [emptied ?? created, ...ruleCreations(table, { name, rules })]
@@ -94,7 +94,7 @@ export function contentChanges(table: Table, before: Contents, after: Contents):
     ...written,
     ...elementChanges(table, without(before.elements, after.elements), without(after.elements, before.elements)),
     ...unused.map((name) => chainChange(DELETE_CHAIN, name)),
-    ...unusedSets.map(([name]) => ({ type: DELETE_SET, attributes: [text(1, table.name), text(2, name)] })),
+    ...unusedSets.map(([name]) => changeOfSet(DELETE_SET, table, name)),
   ]
 }
 

@@ -3,13 +3,13 @@
  * `Contents` for its state. Every write is one transaction.
  */
 import { LinuxError, nullOnErrno, unlessRefused } from "../../linux/errno.ts"
-import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { type NetfilterSocket, type NftChange, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import type { MapElements } from "../../netlink/nft-elements.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { type Contents, compareContents, contentChanges, elementChanges, NO_CONTENTS } from "./contents.ts"
 import { RulesetHandle } from "./ruleset-handle.ts"
-import { creationOf, deletionOf, FAMILY_NUMBERS, hasTable, type Table } from "./table.ts"
+import { creationOf, deletionIfExists, deletionOf, FAMILY_NUMBERS, hasTable, type Table } from "./table.ts"
 
 const ENOENT = 2
 
@@ -160,8 +160,8 @@ export class OwnedTable {
   #replace(ruleset: RulesetHandle, wanted: Contents): void {
     const creation = [...creationOf(this.base), ...contentChanges(this.base, NO_CONTENTS, wanted)]
     // A deletion waits for the kernel's readers, so it is only sent if the table exists.
-    const deletion = () => (hasTable(ruleset.socket, this.base) ? [deletionOf(this.base)] : [])
-    const write = () => this.#commit(ruleset, [...deletion(), ...creation])
+
+    const write = () => this.#commit(ruleset, [...deletionIfExists(ruleset.socket, this.base), ...creation])
     // The write is tried twice, because another program may flush the rules between the check for the table and the
     // transaction.
     if (nullOnErrno(["ENOENT"], write) === null) write()
@@ -215,4 +215,10 @@ export class OwnedTable {
     if (result === null) throw notFound?.(this.ns) ?? new LinuxError(`open ${this.ns}`, ENOENT)
     return result.value
   }
+}
+
+/** Deletes a table of the host. Returns a line that names it, or none if it did not exist. */
+export function removeHostTable(base: Table): string[] {
+  const table = new OwnedTable(HOST_NAMESPACE, base)
+  return table.ensure(null) ? [`nf_tables ${table.name}`] : []
 }

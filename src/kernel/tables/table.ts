@@ -17,7 +17,7 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { type ExpiringSet, type MapType, type SetKey, newExpiringSet, newMap, newSet } from "../../netlink/nft-sets.ts"
 import { type FirewallRule, type TableFamily, toNetlink, toText } from "../firewall/rule.ts"
-import { attributeOf, text, readString } from "../../netlink/nf-attributes.ts"
+import { attributeOf, attributesOf, readString, text } from "../../netlink/nf-attributes.ts"
 import { type BaseChain, newTable, newChain, newRule, commentText } from "../../netlink/nft-changes.ts"
 
 export const FAMILY_NUMBERS = {
@@ -80,8 +80,13 @@ export function ruleCreations({ family, name }: TableId, chain: RegularChain): N
   return chain.rules.map((rule) => newRule(name, chain.name, toNetlink(rule, family), commentOf(rule)))
 }
 
-export function deletionOf({ name }: TableId): NftChange {
+export function deletionOf({ name }: Pick<TableId, "name">): NftChange {
   return { type: DELETE_TABLE, attributes: [text(1, name)] }
+}
+
+/** The deletion of the table if it exists, and no change otherwise. */
+export function deletionIfExists(socket: NetfilterSocket, table: TableId): NftChange[] {
+  return hasTable(socket, table) ? [deletionOf(table)] : []
 }
 
 export function hasTable(socket: NetfilterSocket, { family, name }: TableId): boolean {
@@ -113,6 +118,20 @@ export function ruleComments(socket: NetfilterSocket, { family, name }: TableId,
     if (itsTable !== name || itsChain !== (chain ?? itsChain)) return []
     return `${itsChain} ${commentText(attributeOf(rule, 7))}`
   })
+}
+
+/** The attributes of a table's rules, or of one chain's. An old kernel ignores the filter of the request. */
+export function dumpRules(
+  socket: NetfilterSocket,
+  family: number,
+  table: string,
+  chain?: string,
+): Map<number, Buffer>[] {
+  const filter = chain === undefined ? [text(1, table)] : [text(1, table), text(2, chain)]
+  const rules = socket.dump(GET_RULE, filter, family).map(attributesOf)
+  return rules.filter(
+    (rule) => readString(rule.get(1)) === table && (chain === undefined || readString(rule.get(2)) === chain),
+  )
 }
 
 /**

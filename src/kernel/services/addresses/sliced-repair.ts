@@ -6,15 +6,15 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { Steps } from "../../../base/steps.ts"
 import { type ServicesState, sizeOf, slicesOf } from "../../../model/services/tables.ts"
-import { FAMILY_INET, GET_CHAIN, GET_RULE, type NetfilterSocket } from "../../../netlink/nfnetlink.ts"
+import { FAMILY_INET, GET_RULE, type NetfilterSocket } from "../../../netlink/nfnetlink.ts"
 import { type MapElements, readElementsInSteps } from "../../../netlink/nft-elements.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
 import { type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, newContents, NO_CONTENTS, setOf } from "../../tables/contents.ts"
 import type { OwnedTable } from "../../tables/owned-table.ts"
-import { commentOf } from "../../tables/table.ts"
+import { commentOf, installedChains } from "../../tables/table.ts"
 import { baseTable, chainOf, contentsOf } from "./rules.ts"
-import { attributesOf, text, readString } from "../../../netlink/nf-attributes.ts"
+import { attributesOf, text } from "../../../netlink/nf-attributes.ts"
 import { commentText } from "../../../netlink/nft-changes.ts"
 
 const BASE = baseTable()
@@ -88,11 +88,9 @@ export class SlicedRepair {
         setOf({ elements }, set).set(key, value)
       })
     }
-    const chains = this.socket.dump(GET_CHAIN, [], FAMILY_INET).map(attributesOf)
-    const own = chains
-      .filter((chain) => readString(chain.get(1)) === BASE.name)
-      .map((chain) => readString(chain.get(3)))
-    this.#chains = new Set(own).difference(new Set(BASE.chains.map(({ name }) => name)))
+    this.#chains = new Set(installedChains(this.socket, BASE).keys()).difference(
+      new Set(BASE.chains.map(({ name }) => name)),
+    )
     yield* nextTurn()
   }
 
