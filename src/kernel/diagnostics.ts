@@ -9,7 +9,7 @@ import { NftTrace } from "../netlink/nft-trace.ts"
 import { acceptQueue, listeningPorts, unaccepted } from "../netlink/sock-diag.ts"
 import { findShortages } from "./causes/shortages.ts"
 import { payload } from "./firewall/matches.ts"
-import { creationOf } from "./tables/table.ts"
+import { chainAt, creationOf } from "./tables/table.ts"
 import { hasPortmapRules } from "./firewall/portmap.ts"
 import { rule, TRACE } from "./firewall/rule.ts"
 import type { Diagnostics } from "./kernel.ts"
@@ -60,7 +60,7 @@ export const linuxDiagnostics: Diagnostics = {
   traceRules(ns, name, marks) {
     const rules = marks.map(({ offset, value }) => rule([payload("transport", offset, value)], TRACE, "ovl trace"))
     const hooks = ["prerouting", "output"] as const
-    const chains = hooks.map((hook) => ({ name: hook, hook, priority: TRACE_PRIORITY, rules }))
+    const chains = hooks.map((hook) => chainAt(hook, TRACE_PRIORITY, rules))
     return unlessRefused(() => new NftTrace(ns, creationOf({ family: "inet", name, chains }, true)))
   },
 

@@ -142,6 +142,7 @@ function sendAll(ns: NamespacePath, socket: NetlinkSocket, passings: readonly Pa
   }
   const missing = () => passings.filter(({ outcome }) => outcome !== "passed")
   for (let tries = 0; tries < TRIES; tries++) {
+    // The workload's own firewall or interface may refuse a frame, which then stays unsent.
     for (const { entry, frame } of missing()) unlessRefused(() => senders.getOrInsertComputed(entry, open).send(frame))
     read()
   }

@@ -78,7 +78,10 @@ export class Batch implements RequestTarget {
     this.count++
   }
 
-  /** Sends all requests and returns the outcome of each. The batch is empty afterwards and can be reused. */
+  /**
+   * Sends all requests, since the kernel continues after a refusal. Returns the refused ones in order, each with its
+   * `index` in the batch. The batch is empty afterwards and can be reused.
+   */
   send(): NetlinkError[] {
     try {
       return this.socket.transact(this.writer)

@@ -5,7 +5,7 @@ import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { NftTrace } from "../../netlink/nft-trace.ts"
 import { daddr, dport, etherDaddr, l4proto, limitRate, saddr, sport, vniRange } from "../firewall/matches.ts"
 import { type FirewallRule, type Match, rule, TRACE } from "../firewall/rule.ts"
-import { type Chain, creationOf, FAMILY_NUMBERS } from "../tables/table.ts"
+import { type Chain, chainAt, creationOf, FAMILY_NUMBERS } from "../tables/table.ts"
 import type { Passage } from "./passage.ts"
 
 export const SEARCH_TABLE = "ovl-trace-cause"
@@ -22,9 +22,9 @@ const TRACED_PER_SECOND = 100
  */
 export function startTrace(netns: NamespacePath, passages: readonly Passage[]): NftTrace | null {
   const rules = passages.flatMap((passage) => markingRule(passage) ?? [])
-  const first = (hook: Chain["hook"]): Chain => ({ name: hook, hook, priority: PRIORITY.first, rules })
+  const first = (hook: Chain["hook"]): Chain => chainAt(hook, PRIORITY.first, rules)
   // An empty chain reports the packet's headers, which shows what NAT has made of them.
-  const last = (hook: Chain["hook"]): Chain => ({ name: hook, hook, priority: PRIORITY.last, rules: [] })
+  const last = (hook: Chain["hook"]): Chain => chainAt(hook, PRIORITY.last, [])
   const chains = [first("prerouting"), first("output"), last("input"), last("postrouting")]
   const table = (family: "bridge" | "netdev", name: string, chain: Chain) => ({
     family: FAMILY_NUMBERS[family],

@@ -11,13 +11,13 @@ import { EDGE_TABLE } from "../../model/kernel/edge.ts"
 import { type PortSources, type TransitPorts, UNLISTED_CHAIN } from "../../model/kernel/port-sources.ts"
 import { PAIR_RANGES, TRANSIT_RANGES } from "../../model/services/transit.ts"
 import { FAMILY_INET, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { jumpValue, keyPart, readElements } from "../../netlink/nft-elements.ts"
+import { jumpValue, readElements } from "../../netlink/nft-elements.ts"
 import { type Field, inRange, verdictByMap } from "../../netlink/nft-rules.ts"
 import type { MapType } from "../../netlink/nft-sets.ts"
 import { FAMILIES, PROTOCOL, readUint16, uint16 } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { PORT_PROBES } from "../firewall/forwarding-records.ts"
-import { connectionSaddr, l4proto, originalDaddr, TCP_ANSWER } from "../firewall/matches.ts"
+import { connectionSaddr, l4proto, originalDaddr, portKey, TCP_ANSWER } from "../firewall/matches.ts"
 import { ACCEPT, DROP, type FirewallRule, goto, jumpBy, type Match, REJECT_TCP, rule } from "../firewall/rule.ts"
 import { type Contents, NO_CONTENTS, setOf } from "../tables/contents.ts"
 import { ruleComments } from "../tables/table.ts"
@@ -50,7 +50,8 @@ export function publishedContents(published: readonly PortSources[]): Contents {
     chains.getOrInsertComputed(chain, () => sourceRules(sources))
     if (typeof target === "string")
       setOf(contents, workloadsMap(familyOf(target))).set(addressHex(target), jumpValue(chain))
-    else if (target.count === 1) setOf(contents, PORTS_MAP).set(portKey(target), jumpValue(chain))
+    else if (target.count === 1)
+      setOf(contents, PORTS_MAP).set(portKey(target.protocol, target.transitPort), jumpValue(chain))
     else ranges.push({ ...target, chain })
   }
   // A member's node judges a client again, in case the entry node lacks the list. It cannot judge the clients whose
@@ -89,10 +90,6 @@ function portRules(port: Field, ranges: readonly Range[]): FirewallRule[] {
   })
   // nft(8) loads a saved rule with a connection's port only after a match of the protocol.
   return [rule([l4proto("tcp")], byMap), rule([l4proto("udp")], byMap), ...ofRanges]
-}
-
-function portKey({ protocol, transitPort }: TransitPorts): string {
-  return keyPart(PROTOCOL[protocol], 1) + keyPart(transitPort, 2)
 }
 
 /** Reads back what `publishedContents` has installed, from the maps and the comments of the rules. */

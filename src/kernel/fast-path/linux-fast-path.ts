@@ -17,12 +17,11 @@ import { FIXED_TABLE_NAMES, RULES_TABLE } from "../../model/rules/tables.ts"
 import { SERVICES_TABLE } from "../../model/services/tables.ts"
 import { link } from "../../netlink/index.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { keyPart, readElementsInSteps } from "../../netlink/nft-elements.ts"
-import { PROTOCOL } from "../../packets/fields.ts"
+import { readElementsInSteps } from "../../netlink/nft-elements.ts"
 import { namespaceNotFound } from "../apply/errors.ts"
 import { allConnections, deleteConnections, ipOfHex, type TrackedConnection } from "../firewall/conntrack.ts"
 import { DNS_TABLE } from "../firewall/listener-lease.ts"
-import { CLIENT_PORTS } from "../firewall/matches.ts"
+import { CLIENT_PORTS, portKey } from "../firewall/matches.ts"
 import type { FastPathDriver } from "../kernel.ts"
 import type { OpenNamespace } from "../namespace-sockets.ts"
 import { type Contents, merged } from "../tables/contents.ts"
@@ -237,9 +236,8 @@ function* readHanded(ns: NamespacePath, families: readonly Family[]): Steps<WasH
   const handed = new Set<string>()
   for (const family of families)
     yield* readElementsInSteps(socket, FAMILY_INET, HANDOVER_TABLE, handedSet(family), (key) => handed.add(key))
-
   return (client, clientPort, server, port) =>
-    clientPort >= CLIENT_PORTS[0] && handed.has(client + server + keyPart(PROTOCOL.tcp, 1) + keyPart(port, 2))
+    clientPort >= CLIENT_PORTS[0] && handed.has(client + server + portKey("tcp", port))
 }
 
 function ipOf(hex: string): string {

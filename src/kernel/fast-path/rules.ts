@@ -6,7 +6,7 @@
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { FastPathEndpoint, FastPathPart } from "../../model/kernel/fast-path.ts"
-import { keyPart, markPart } from "../../netlink/nft-elements.ts"
+import { markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import type { ExpiringSet, MapType, SetKey } from "../../netlink/nft-sets.ts"
 import { FAMILIES, PROTOCOL, uint16 } from "../../packets/fields.ts"
@@ -24,6 +24,7 @@ import {
   network,
   not,
   payload,
+  portKey,
   saddr,
   SOURCE_PORT,
   TCP_ANSWER,
@@ -160,7 +161,6 @@ export function sharedContents(settings: Settings): Contents {
  */
 export function contentsOf(part: FastPathPart, isClosed: boolean, indexOf: (device: string) => number): Contents {
   const contents = { chains: new Map(), hooks: new Map(), elements: new Map() }
-  const portKey = (protocol: "tcp" | "udp", port: number) => keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2)
   for (const ip of part.members ?? []) setOf(contents, `members${familyOf(ip)}`).set(addressHex(ip), "")
   for (const { protocol, port } of part.targets ?? []) setOf(contents, "targets").set(portKey(protocol, port), "")
   for (const port of part.keptPorts ?? []) setOf(contents, "kept").set(portKey("tcp", port), "")

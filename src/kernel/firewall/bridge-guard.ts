@@ -3,19 +3,27 @@
  * OVL-INPUT and OVL-FORWARD would override an ACCEPT in OVL-USER. So these two chains set a bit in the mark of the new
  * connections that they judge, and a connection without that bit is dropped after iptables. This file does no I/O.
  */
-import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import type { Chain } from "../tables/table.ts"
-import { ctState, daddr, dport, iif, markBit, not, oif, saddr, ETHER_SOURCE, payload } from "./matches.ts"
+import {
+  ctState,
+  daddr,
+  dport,
+  ETHER_SOURCE,
+  FROM_BRIDGE,
+  IS_OPEN,
+  markBit,
+  not,
+  payload,
+  saddr,
+  TO_BRIDGE,
+} from "./matches.ts"
 import { ACCEPT, type Action, DROP, type FirewallRule, rule, setConnectionMark, setMarkBits } from "./rule.ts"
 import { containerRange, JUDGED_BIT, NEIGHBOUR_DISCOVERY, CONTAINER_BIT } from "./rules.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 import { GATEWAY_EGRESS_MAC_PREFIX } from "../../model/kernel/gateway-nat.ts"
 import { macBytes } from "../../packets/fields.ts"
 
-const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
-const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
-const IS_OPEN = ctState("RELATED", "ESTABLISHED")
 const IS_JUDGED = rule([markBit(JUDGED_BIT)], ACCEPT)
 
 /** Anti-spoofing binds each port of the bridge to its MAC. */

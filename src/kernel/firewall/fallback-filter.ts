@@ -1,9 +1,8 @@
-import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { SECURE_VXLAN_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
-import { ctState, dport, iif, not, metaPriority } from "./matches.ts"
+import { ctState, dport, FROM_BRIDGE, iif, IS_OPEN, metaPriority, not } from "./matches.ts"
 import { ACCEPT, DROP, type FirewallRule, type Match, rule, setPriority } from "./rule.ts"
 import { IS_FOREIGN, vxlanRules } from "./vxlan-filter.ts"
 import { forwardGuardRules, inputGuardRules } from "./bridge-guard.ts"
@@ -16,8 +15,6 @@ const MARK = 0x6f766c6b
 const REFUSAL = setPriority(MARK)
 const PRIORITY = { mark: LAST_PRIORITY - 3, unmark: LAST_PRIORITY - 2, drop: LAST_PRIORITY - 1 }
 const HOOKS = ["input", "forward"] as const
-const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
-const IS_OPEN = ctState("RELATED", "ESTABLISHED")
 
 /** This table is not a part of `inet ovl`, because a packet may miss a table while that table is replaced. */
 export const UNMARK_TABLE: Table = {

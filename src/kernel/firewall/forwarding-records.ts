@@ -30,9 +30,10 @@ import {
   daddr,
   DESTINATION_PORT,
   dport,
+  FROM_BRIDGE,
+  iif,
   IS_ASSURED,
   IS_REPLY,
-  iif,
   l4proto,
   network,
   not,
@@ -40,6 +41,7 @@ import {
   payload,
   saddr,
   sport,
+  TO_BRIDGE,
   TO_OTHER_HOST,
   TO_THIS_HOST,
 } from "./matches.ts"
@@ -74,8 +76,6 @@ const PROBE_SHAPES = { tcp: payload("transport", 14, [0, 0]), udp: payload("tran
 const BOTH_PORTS: Field = { base: "transport", offset: 0, bytes: 4 }
 
 const PROTOCOLS = ["tcp", "udp"] as const
-const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
-const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
 const IS_TRANSLATED = ctState("DNAT")
 const IS_NEW = ctState("NEW")
 

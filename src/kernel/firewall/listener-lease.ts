@@ -7,11 +7,10 @@
  */
 import { LISTENER_LEASE_MS } from "../../base/limits.ts"
 import { type Family, ipBytes } from "../../model/addresses/ip.ts"
-import { updateSet } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import { dport, icmpType, l4proto, memberOf, oif, payload, saddr } from "./matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
-import { type Action, DROP, type FirewallRule, rule } from "./rule.ts"
+import { DROP, type FirewallRule, rule, update } from "./rule.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 /** The name of ovl's tables for DNS, in containers and in hidden namespaces. */
@@ -23,7 +22,7 @@ const SET = "lease"
  * element.
  */
 const KEY = { meta: "protocol" } as const
-const RENEW: Action = { text: `update @${SET}`, netlink: () => updateSet([KEY], SET) }
+const RENEW = update(SET, [KEY])
 export const WHILE_LEASED = memberOf(SET, KEY)
 
 /**

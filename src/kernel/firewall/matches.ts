@@ -11,6 +11,8 @@ import {
   lastAddress,
   parseSubnet,
 } from "../../model/addresses/ip.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import { keyPart } from "../../netlink/nft-elements.ts"
 import {
   deviceNameBytes,
   equals,
@@ -64,6 +66,9 @@ export type Devices = string | { prefix: string }
 
 export const iif = (devices: Devices) => device("iifname", "-i", devices)
 export const oif = (devices: Devices) => device("oifname", "-o", devices)
+
+export const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
+export const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
 
 function device(meta: "iifname" | "oifname", option: string, devices: Devices): Match {
   const isName = typeof devices === "string"
@@ -155,6 +160,11 @@ export const TO_GROUP: Match = {
 
 export function l4proto(name: keyof typeof PROTOCOL): Match {
   return { text: ["meta l4proto", name.replace("icmp6", "ipv6-icmp")], netlink: (not) => isProtocol(name, not) }
+}
+
+/** The part of a set's key for a protocol and a port. */
+export function portKey(protocol: "tcp" | "udp", port: number): string {
+  return keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2)
 }
 
 function isProtocol(name: keyof typeof PROTOCOL, not = false) {
@@ -284,6 +294,8 @@ export function ctState(...states: ["DNAT"] | Exclude<keyof typeof CT_BITS, "DNA
     netlink: (not) => hasBits({ ct }, hostOrder(bits), not),
   }
 }
+
+export const IS_OPEN = ctState("RELATED", "ESTABLISHED")
 
 /** Matches a connection that is past its handshake: the status bit IPS_ASSURED. */
 export const IS_ASSURED: Match = {

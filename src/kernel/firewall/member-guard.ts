@@ -11,7 +11,7 @@ import { isHostDevice, HOST_DEVICE_PREFIX } from "../../model/endpoints/host-dev
 import { link, NetlinkSocket } from "../../netlink/index.ts"
 import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
-import { type Chain, ruleComments, type Table } from "../tables/table.ts"
+import { chainAt, ruleComments, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 import { OwnedTable, removeHostTable } from "../tables/owned-table.ts"
 import { containedByRoute } from "../tunnel/contained-subnets.ts"
@@ -68,17 +68,11 @@ function refusal(error: LinuxError): OvlError {
 }
 
 export function guardTable(members: readonly HostMember[]): Table {
-  const chain = (hook: Chain["hook"], priority: number, rules: FirewallRule[]): Chain => ({
-    name: hook,
-    hook,
-    priority,
-    rules,
-  })
   const chains = [
-    chain("prerouting", IP_PRIORITY.raw, addressRules(members)),
-    chain("input", FILTER_PRIORITY, memberInputRules(members, [4, 6])),
-    chain("forward", FILTER_PRIORITY, [rule([FROM_NETWORK], DROP), rule([oif(DEVICES)], DROP)]),
-    chain("output", FILTER_PRIORITY, secureSubnetRules(members)),
+    chainAt("prerouting", IP_PRIORITY.raw, addressRules(members)),
+    chainAt("input", FILTER_PRIORITY, memberInputRules(members, [4, 6])),
+    chainAt("forward", FILTER_PRIORITY, [rule([FROM_NETWORK], DROP), rule([oif(DEVICES)], DROP)]),
+    chainAt("output", FILTER_PRIORITY, secureSubnetRules(members)),
   ]
   return { ...NO_TABLE, chains: chains.filter(({ rules }) => rules.length > 0) }
 }

@@ -18,7 +18,7 @@ import { logToGroup } from "../../netlink/nft-rules.ts"
 import { UDP_HEADER_BYTES, uint32 } from "../../packets/fields.ts"
 import { ipsecDrops } from "../causes/ipsec-causes.ts"
 import type { ProbeLog, ProbeLogListener } from "../probes.ts"
-import { creationOf, deletionIfExists, deletionOf, type Table } from "../tables/table.ts"
+import { chainAt, creationOf, deletionIfExists, deletionOf, type Table } from "../tables/table.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
 import { l4proto, payload } from "./matches.ts"
 import { rule } from "./rule.ts"
@@ -29,7 +29,7 @@ const RULE = rule([l4proto("udp"), ...IS_PROBE], { text: `log group ${GROUP}`, n
 const TABLE: Table = {
   family: "inet",
   name: "ovl-probes",
-  chains: [{ name: "input", hook: "input", priority: LAST_PRIORITY, rules: [RULE] }],
+  chains: [chainAt("input", LAST_PRIORITY, [RULE])],
 }
 
 export class LinuxProbeLog implements ProbeLog {

@@ -6,7 +6,7 @@ import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
-import { uint16, ETHERTYPE } from "../../packets/fields.ts"
+import { ETHERTYPE, IP_HEADER_BYTES, TCP_HEADER_BYTES, uint16 } from "../../packets/fields.ts"
 import type { Attribute } from "../../netlink/nf-attributes.ts"
 
 /** The families of nf_tables. */
@@ -145,8 +145,9 @@ function bracketed(address: string): string {
   return address.includes(":") ? `[${address}]` : address
 }
 
-/** Lowers TCP's MSS option to `bytes`. The kernel never raises the option (net/netfilter/nft_exthdr.c). */
-export function clampMss(bytes: number): Action {
+/** Lowers TCP's MSS option to fit `mtu`. The kernel never raises the option (net/netfilter/nft_exthdr.c). */
+export function clampMss(mtu: number, family: Family): Action {
+  const bytes = mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES
   return { text: `tcp option maxseg size set ${bytes}`, netlink: () => nft.setMss(bytes) }
 }
 

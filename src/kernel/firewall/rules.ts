@@ -3,12 +3,10 @@
  * All chains are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
 import { type Family, familyOf, formatSubnet, hostPrefix, parseSubnet, subnetSize } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
   DOCKER_USER_CHAIN,
   type EgressSource,
   type FirewallState,
-  type HostMember,
   portsOfFamily,
   type PublishedPort,
   type RouterInput,
@@ -18,17 +16,20 @@ import {
 } from "../../model/kernel/firewall.ts"
 import {
   ctMark,
-  type Devices,
   ctState,
   daddr,
+  type Devices,
   dport,
+  FROM_BRIDGE,
   ICMP,
   icmpType,
   iif,
+  IS_OPEN,
   markBit,
   not,
   oif,
   saddr,
+  TO_BRIDGE,
   TO_THIS_HOST,
 } from "./matches.ts"
 import { memberInputRules } from "./member-guard.ts"
@@ -80,8 +81,6 @@ export interface WantedTable {
 }
 
 const EMPTY_TABLE: WantedTable = { chains: new Map(), hooks: [], userChain: false }
-const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
-const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
 
 /**
  * Returns the wanted tables of one family. IPv6 rules exist only if something uses IPv6, such as a VTEP or the egress
@@ -100,7 +99,11 @@ export function wantedTables(
   const mangle = mangleTable(state, egress, family)
   if (egress === null && !hasTunnel && own.length + openPorts.length === 0)
     return { raw: EMPTY_TABLE, mangle, filter: EMPTY_TABLE, nat: EMPTY_TABLE }
-  const filter = withHostMembers(withOpenPorts(filterTable(egress, family, hasDockerUser), openPorts), own, family)
+  const filter = withInput(filterTable(egress, family, hasDockerUser), [
+    ...(own.length > 0 ? memberInputRules(own, [family]) : []),
+    // The host stays closed to its workloads.
+    ...openPorts.map((port) => rule([not(FROM_BRIDGE), dport("udp", port)], ACCEPT, "WireGuard clients")),
+  ])
   return {
     raw: rawTable(egress),
     mangle,
@@ -139,22 +142,11 @@ function egressOf(
   const hasTransit = servicePorts !== undefined
   const published = portsOfFamily(state.published, family)
   const routers = routerInputs.filter(({ from }) => familyOf(from) === family)
+  const common = { family, vxlanPort, published, routers, hasTransit, hasContainers }
   if (family === 4) {
     const guards = state.guarded.map((device) => [iif(device)])
     const { subnet, sources = [], replies = [] } = state
-    return {
-      family,
-      subnet,
-      sources,
-      guards,
-      exemptions: [],
-      vxlanPort,
-      published,
-      replies,
-      routers,
-      hasTransit,
-      hasContainers,
-    }
+    return { ...common, subnet, sources, guards, exemptions: [], replies }
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
@@ -164,20 +156,7 @@ function egressOf(
   const ofOthers = unguarded.flatMap((device) => [iif(device), oif(device)])
   const exemptions = [...ofOthers.map((match) => rule([match], RETURN, "device of another program")), ...bridged]
   const containers = containerRange({ egress: state, hasIpv6OnlyPorts })
-  return {
-    family,
-    subnet,
-    sources: [],
-    guards,
-    exemptions,
-    vxlanPort,
-    published,
-    replies: [],
-    routers,
-    hasTransit,
-    containers,
-    hasContainers,
-  }
+  return { ...common, subnet, sources: [], guards, exemptions, replies: [], containers }
 }
 
 /** Returns the IPv6 addresses of Docker's containers. `egressIpv6OfId` gives out the upper half of the /64. */
@@ -289,17 +268,9 @@ function guardRules({ guards, exemptions }: EgressRules): FirewallRule[] {
   return [...exemptions, ...guards.map((matches) => rule(matches, DROP, "forwarding for workloads only"))]
 }
 
-/** Adds rules that accept the UDP ports of WireGuard clients. The host stays closed to its workloads. */
-function withOpenPorts(table: WantedTable, ports: readonly number[]): WantedTable {
-  if (ports.length === 0) return table
-  const accepts = ports.map((port) => rule([not(FROM_BRIDGE), dport("udp", port)], ACCEPT, "WireGuard clients"))
-  const input = [...accepts, ...(table.chains.get("OVL-INPUT") ?? [])]
-  return { ...table, chains: new Map([...table.chains, ["OVL-INPUT", input]]) }
-}
-
-function withHostMembers(table: WantedTable, members: readonly HostMember[], family: Family): WantedTable {
-  if (members.length === 0) return table
-  const input = [...memberInputRules(members, [family]), ...(table.chains.get("OVL-INPUT") ?? [])]
+/** Puts rules at the start of the input chain. */
+function withInput(table: WantedTable, rules: FirewallRule[]): WantedTable {
+  const input = [...rules, ...(table.chains.get("OVL-INPUT") ?? [])]
   return { ...table, chains: new Map([...table.chains, ["OVL-INPUT", input]]) }
 }
 
@@ -307,12 +278,12 @@ function withHostMembers(table: WantedTable, members: readonly HostMember[], fam
  * Adds rules that accept packets from the tunnel's devices. WireGuard has authenticated these packets, so they bypass
  * a policy of DROP.
  */
-function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
+function withTunnel(table: WantedTable): WantedTable {
   const devices = { prefix: TUNNEL_DEVICE }
-  const input = [rule([iif(devices)], ACCEPT, "from the tunnel"), ...(chains.get("OVL-INPUT") ?? [])]
+  const { chains, hooks, userChain } = withInput(table, [rule([iif(devices)], ACCEPT, "from the tunnel")])
   const relay = [rule([iif(devices), oif(devices)], ACCEPT, "relay between nodes behind NAT")]
   return {
-    chains: new Map([...chains, ["OVL-INPUT", input], ["OVL-RELAY", relay]]),
+    chains: new Map([...chains, ["OVL-RELAY", relay]]),
     hooks: [...hooks, hook("FORWARD", "OVL-RELAY", "first")],
     userChain,
   }
@@ -371,7 +342,7 @@ export const JUDGED_BIT = 0x0800_0000
  */
 export const CONTAINER_BIT = 0x0200_0000
 const FROM_CONTAINER = [FROM_BRIDGE, markBit(CONTAINER_BIT)]
-const REPLY_TO_CONTAINER = [TO_BRIDGE, ctMark(CONTAINER_BIT, CONTAINER_BIT), ctState("RELATED", "ESTABLISHED")]
+const REPLY_TO_CONTAINER = [TO_BRIDGE, ctMark(CONTAINER_BIT, CONTAINER_BIT), IS_OPEN]
 
 function judged(matches: readonly Match[]): FirewallRule {
   return rule(matches, setMarkBits(JUDGED_BIT, JUDGED_BIT), "judged here")
@@ -384,7 +355,7 @@ function inputRules(egress: EgressRules): FirewallRule[] {
     rule([FROM_BRIDGE, dport("udp", egress.vxlanPort)], DROP, "no VXLAN from workloads"),
     ...(egress.family === 6 ? NEIGHBOUR_DISCOVERY : []),
     rule([not(saddr(egress.subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
-    rule([FROM_BRIDGE, ctState("RELATED", "ESTABLISHED")], RETURN, "replies to this host"),
+    rule([FROM_BRIDGE, IS_OPEN], RETURN, "replies to this host"),
     judged([FROM_BRIDGE]),
     rule([FROM_BRIDGE], jump(USER_CHAIN), "rules of the administrator"),
     ...egress.routers.map(({ from, to }) =>
@@ -445,13 +416,13 @@ function forwardRules(
     rule([not(saddr(subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
     rule([FROM_BRIDGE, ctState("INVALID")], DROP, "untracked, without source NAT"),
     ...(hasTransit ? [FROM_TRANSIT, TO_TRANSIT].flatMap(ofTransit) : []),
-    judged([TO_BRIDGE, not(ctState("RELATED", "ESTABLISHED"))]),
+    judged([TO_BRIDGE, not(IS_OPEN)]),
     rule([FROM_BRIDGE], jump(USER_CHAIN)),
     rule([TO_BRIDGE], jump(USER_CHAIN)),
     ...(published.length === 0 ? [] : [rule([TO_BRIDGE, ctState("DNAT")], toPorts, "published")]),
     rule([FROM_BRIDGE, TO_BRIDGE], DROP, "workloads are isolated"),
     ...(hasContainers ? [rule(REPLY_TO_CONTAINER, toPorts, "replies to containers")] : []),
-    rule([TO_BRIDGE, ctState("RELATED", "ESTABLISHED")], ACCEPT, "replies"),
+    rule([TO_BRIDGE, IS_OPEN], ACCEPT, "replies"),
     rule([TO_BRIDGE], DROP, "no new connections from outside"),
     ...(hasContainers ? [rule(FROM_CONTAINER, toPorts, "containers with one interface")] : []),
     rule([FROM_BRIDGE], ACCEPT, "to the outside"),

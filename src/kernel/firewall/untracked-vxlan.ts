@@ -18,7 +18,7 @@ import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { watchRules } from "../../netlink/nft-watch.ts"
 import { legacyTables } from "./iptables.ts"
 import { daddr, dport, saddr, vniRange } from "./matches.ts"
-import { creationOf, deletionOf, type Table } from "../tables/table.ts"
+import { chainAt, creationOf, deletionOf, type Table } from "../tables/table.ts"
 import { NOTRACK, rule } from "./rule.ts"
 import { needsTracking } from "./tracking-rules.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
@@ -38,7 +38,7 @@ export function untrackedTable({ local, port, firstVni, lastVni }: OwnVxlan): Ta
     // The probes must share the fate of the frames, which a full table of tracked connections does not drop.
     const ranges = [vniRange(firstVni, lastVni), vniRange(PROBE_VNI, PROBE_VNI)]
     const rules = ranges.map((vnis) => rule([dport("udp", port), address(local), vnis], NOTRACK))
-    return { name: hook, hook, priority: IP_PRIORITY.raw, rules }
+    return chainAt(hook, IP_PRIORITY.raw, rules)
   }
   return { family: "inet", name: TABLE, chains: [chain("prerouting", daddr), chain("output", saddr)] }
 }

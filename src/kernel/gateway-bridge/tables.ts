@@ -3,18 +3,17 @@ import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import { GATEWAY_BRIDGE_TABLE, type PortTranslation, type SegmentLimit } from "../../model/kernel/gateway-bridge.ts"
-import { keyPart } from "../../netlink/nft-elements.ts"
 import { setPayload } from "../../netlink/nft-rules.ts"
-import { PROTOCOL } from "../../packets/fields.ts"
 import {
   ADDRESS_FIELDS,
-  DESTINATION_PORT,
   daddr,
+  DESTINATION_PORT,
   HAS_SOCKET,
   iif,
   memberOf,
   network,
   oif,
+  portKey,
   TCP_SYN,
 } from "../firewall/matches.ts"
 import {
@@ -32,7 +31,6 @@ import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
-const HEADER_BYTES = { 4: 40, 6: 60 }
 /** The bridges by which containers reach the outside. ovl's own carries only their IPv6. */
 const WAYS_OUT = [
   { bridge: DOCKER_GATEWAY_BRIDGE, family: 4 },
@@ -49,7 +47,7 @@ export const SEGMENTS_TABLE: Table = {
 /** Lowers the MSS that each side announces, which limits both downloads and uploads. */
 export function segmentContents({ mtu }: SegmentLimit): Contents {
   const limits = WAYS_OUT.flatMap(({ bridge, family }) => {
-    const actions = mtu === null ? [CLAMP_MSS_TO_ROUTE] : [CLAMP_MSS_TO_ROUTE, clampMss(mtu - HEADER_BYTES[family])]
+    const actions = mtu === null ? [CLAMP_MSS_TO_ROUTE] : [CLAMP_MSS_TO_ROUTE, clampMss(mtu, family)]
     return [iif, oif].map((side) => rule([side(bridge), network(family), TCP_SYN], sequence(...actions)))
   })
   return { chains: new Map([["segments", limits]]), elements: new Map() }
@@ -80,7 +78,7 @@ export function translationContents(
     published.push(rule(isPublished, goto(chain)))
   }
   contents.chains.set("published", published)
-  for (const port of tcpPorts) setOf(contents, "ports").set(keyPart(PROTOCOL.tcp, 1) + keyPart(port, 2), "")
+  for (const port of tcpPorts) setOf(contents, "ports").set(portKey("tcp", port), "")
   return contents
 }
 

@@ -13,7 +13,7 @@ import { type Action, DROP, MASQUERADE, rule, sequence, setMark } from "../firew
 import { EXCLUDE } from "../flows/tables.ts"
 import { ALLOWED_MARK } from "../rules/marks.ts"
 import { type Contents, newContents, setOf } from "../tables/contents.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 
 const FROM_HOST = iif({ prefix: GATEWAY_EGRESS_PREFIX })
 const TO_HOST = oif({ prefix: GATEWAY_EGRESS_PREFIX })
@@ -48,7 +48,7 @@ export const NAT_TABLE: Table = {
   chains: [
     { name: "inward", type: "nat", hook: "prerouting", priority: IP_PRIORITY.dnat, rules: INWARD },
     { name: "errors", hook: "prerouting", priority: IP_PRIORITY.filter, rules: [rule([FROM_HOST], MARK_BY_INTERFACE)] },
-    { name: "forward", hook: "forward", priority: EXEMPTION_PRIORITY, rules: FORWARD },
+    chainAt("forward", EXEMPTION_PRIORITY, FORWARD),
     {
       name: "outward",
       type: "nat",

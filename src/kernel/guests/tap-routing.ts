@@ -16,9 +16,9 @@ import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
-import { FAMILIES, IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { ctMark, iif, IS_REPLY, l4proto, metaMark, network, not, oif, payload, TCP_SYN } from "../firewall/matches.ts"
-import type { Chain, Table } from "../tables/table.ts"
+import { type Chain, chainAt, type Table } from "../tables/table.ts"
 import {
   ACCEPT,
   clampMss,
@@ -158,8 +158,7 @@ function firewall(state: GuestState, routed: readonly string[]): NamespaceObject
  * Clamps TCP's MSS, because a guest may ignore the MTU of its lease. TCP then works without the daemon's ICMP errors.
  */
 function mssRules(mtu: number): FirewallRule[] {
-  const mssOf = (family: Family) => mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES
-  return FAMILIES.map((family) => rule([network(family), TCP_SYN], clampMss(mssOf(family))))
+  return FAMILIES.map((family) => rule([network(family), TCP_SYN], clampMss(mtu, family)))
 }
 
 /**
@@ -181,9 +180,9 @@ function filterChains({ overlayDevice: overlay, mtu, hasZones }: GuestState): Ch
   const output = [rule([metaMark(ZONE_QUERY_MARK)], setConnectionMark(ZONE_QUERY_MARK))]
   const forward = [rule([iif(overlay)], DROP), rule([oif(overlay), not(iif(GUEST_DEVICE))], DROP), ...mssRules(mtu)]
   return [
-    { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
-    ...(hasZones ? [{ name: "output", hook: "output", priority: IP_PRIORITY.filter, rules: output } as const] : []),
-    { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
+    chainAt("input", IP_PRIORITY.filter, input),
+    ...(hasZones ? [chainAt("output", IP_PRIORITY.filter, output)] : []),
+    chainAt("forward", IP_PRIORITY.filter, forward),
   ]
 }
 

@@ -10,9 +10,8 @@ import { bareIp, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
 import { deviceSysctl, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { LAN_DEVICE, LAN_LEASE_MS, type LanState, OVERLAY_DEVICE } from "../../model/routing/router-namespace.ts"
 import { addr, link, neigh, NetlinkSocket, route } from "../../netlink/index.ts"
-import { updateSet } from "../../netlink/nft-rules.ts"
 import { memberOf, not } from "../firewall/matches.ts"
-import { type Action, DROP, type FirewallRule, rule, sequence } from "../firewall/rule.ts"
+import { DROP, type FirewallRule, rule, sequence, update } from "../firewall/rule.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import { ensureObjects, type NamespaceObject, sysctlObject, tableObject } from "../namespaces/objects.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
@@ -144,7 +143,7 @@ function proxyRows(inside: NetlinkSocket, index: number, addresses: readonly str
 
 const LEASE = "lease"
 const PROTOCOL = { meta: "protocol" } as const
-const RENEW: Action = { text: `update @${LEASE}`, netlink: () => updateSet([PROTOCOL], LEASE) }
+const RENEW = update(LEASE, [PROTOCOL])
 
 /**
  * Builds the table that passes frames only while the daemon renews a lease. Otherwise the kernel of a hung daemon would

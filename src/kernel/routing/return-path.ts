@@ -12,7 +12,7 @@ import { ctState, daddr, IS_REPLY, l4proto, not, oif, sport, TCP_ANSWER } from "
 import { ACCEPT, type FirewallRule, jump, REJECT_TCP, REJECT_UDP, rule, setMark } from "../firewall/rule.ts"
 import type { Contents } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import { type OwnRule, ROUTES_TABLE } from "./by-difference.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
@@ -26,10 +26,7 @@ const GUARD_CHAIN = "way-out"
 const TABLE: Table = {
   family: "inet",
   name: "ovl_routes",
-  chains: [
-    { name: "prerouting", hook: "prerouting", priority: IP_PRIORITY.filter, rules: [] },
-    { name: "output", hook: "output", priority: IP_PRIORITY.filter, rules: [] },
-  ],
+  chains: [chainAt("prerouting", IP_PRIORITY.filter, []), chainAt("output", IP_PRIORITY.filter, [])],
 }
 
 export interface FoundState {

@@ -29,7 +29,7 @@ import {
   saddr,
 } from "../firewall/matches.ts"
 import { ACCEPT, DROP, type FirewallRule, type Match, MASQUERADE, REJECT_UNREACHABLE, rule } from "../firewall/rule.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import { ensureLan } from "./lan-device.ts"
 import { ensureObjects, sysctlObject, tableObject } from "../namespaces/objects.ts"
 import { CONTACT_SETS, contactRules, ROUTER_TABLE } from "./router-contacts.ts"
@@ -82,7 +82,7 @@ function filterTable({ families, translated, refused, notOutside, lan }: RouterN
     name: ROUTER_TABLE,
     expiringSets: CONTACT_SETS,
     chains: [
-      { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
+      chainAt("forward", IP_PRIORITY.filter, forward),
       { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: outward },
     ],
   }

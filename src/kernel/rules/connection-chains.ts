@@ -29,7 +29,7 @@ import {
   sport,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import {
   ACCEPT,
   DROP,
@@ -77,7 +77,7 @@ const TRY_AS_REPLY = jump(DIRECTIONS.reply.rules)
  */
 export function baseTable(): Table {
   const chains = [
-    { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: [] },
+    chainAt("forward", IP_PRIORITY.filter, []),
     { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: [] },
     ...(mayWritePayload() ? [] : [RESET_CHAIN]),
   ] as const

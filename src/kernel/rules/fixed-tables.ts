@@ -1,7 +1,7 @@
 /** The tables that are the same in every network that has them. Pure. */
 import type { FixedTable } from "../../model/rules/tables.ts"
 import { metaMark, network } from "../firewall/matches.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, rule, sequence, setMark } from "../firewall/rule.ts"
 import { flowsTable, remoteFramesTable } from "../flows/tables.ts"
 import { handoverTable } from "../fast-path/handover.ts"
@@ -29,6 +29,6 @@ function gate(): Table {
     // The drop is a rule, because a chain policy would drop allowed packets while the table is being deleted.
     rule([], DROP),
   ]
-  const chains = [{ name: "forward", hook: "forward", priority: GATE_PRIORITY, rules } as const]
+  const chains = [chainAt("forward", GATE_PRIORITY, rules)]
   return { family: "bridge", name: "ovl_gate", chains }
 }

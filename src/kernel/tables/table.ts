@@ -60,6 +60,11 @@ export interface Table extends TableId {
   endsWithProcess?: true
 }
 
+/** A base chain that has the name of its hook. */
+export function chainAt(hook: Chain["hook"], priority: number, rules: readonly FirewallRule[]): Chain {
+  return { name: hook, hook, priority, rules }
+}
+
 /**
  * Returns the changes that create the table. An owned table is removed when the socket that commits them closes (Linux
  * 5.12).

@@ -21,8 +21,8 @@ import {
 import { RT_TABLE_MAIN, RTPROT_KERNEL } from "../../netlink/constants.ts"
 import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.ts"
 import { daddr, dport, iif, l4proto, not, oif, saddr } from "../firewall/matches.ts"
-import type { Chain, Table } from "../tables/table.ts"
-import { ACCEPT, DROP, type FirewallRule, rule } from "../firewall/rule.ts"
+import { chainAt, type Table } from "../tables/table.ts"
+import { ACCEPT, DROP, rule } from "../firewall/rule.ts"
 import type { OwnRule } from "../routing/by-difference.ts"
 import { applyRuleChanges, compareHostRules, LOCAL_FIRST } from "../routing/host-routing-rules.ts"
 import { removeMerger } from "./merger.ts"
@@ -112,26 +112,25 @@ export function filterTable(): Table {
   // The kernel's WireGuard passes these chains with each encrypted packet, and names of devices are slow to compare.
   const unrelated = elsewhere.map(not)
   const served = [dport("udp", TUNNEL_PORT, HELLO_PORT), dport("udp", VXLAN_PORT), l4proto("icmp")]
-  const chain = (hook: Chain["hook"], rules: FirewallRule[]): Chain => ({
-    name: hook,
-    hook,
-    priority: FILTER_PRIORITY,
-    rules,
-  })
   const chains = [
-    chain("input", [
+    chainAt("input", FILTER_PRIORITY, [
       rule([...unrelated, not(fromTunnel)], ACCEPT),
       ...served.map((match) => rule([fromTunnel, match], ACCEPT)),
       rule([fromTunnel], DROP),
       rule([iif("lo")], ACCEPT),
       ...drops,
     ]),
-    chain("forward", [
+    chainAt("forward", FILTER_PRIORITY, [
       rule([fromTunnel, toTunnel, daddr(RELAYED_RANGE)], ACCEPT),
       rule([fromTunnel], DROP),
       rule([toTunnel], DROP),
     ]),
-    chain("postrouting", [rule(unrelated, ACCEPT), rule([toTunnel], ACCEPT), rule([oif("lo")], ACCEPT), ...drops]),
+    chainAt("postrouting", FILTER_PRIORITY, [
+      rule(unrelated, ACCEPT),
+      rule([toTunnel], ACCEPT),
+      rule([oif("lo")], ACCEPT),
+      ...drops,
+    ]),
   ]
   return { family: "inet", name: TUNNEL_TABLE, chains }
 }

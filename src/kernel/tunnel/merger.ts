@@ -34,7 +34,16 @@ import {
   sport,
   vniRange,
 } from "../firewall/matches.ts"
-import { ACCEPT, type Action, type FirewallRule, type Match, rule, sequence, setPriority } from "../firewall/rule.ts"
+import {
+  ACCEPT,
+  type Action,
+  type FirewallRule,
+  type Match,
+  rule,
+  sequence,
+  setPriority,
+  update,
+} from "../firewall/rule.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { type Contents, NO_CONTENTS } from "../tables/contents.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
@@ -247,7 +256,7 @@ function tunnelTable(tunnel: Link, pair: Pair, nestedBytes: number): Table {
  */
 function underlayTable(device: Link, pair: Pair): Table {
   const key = { meta: "protocol" } as const
-  const renew: Action = { text: "update @lease", netlink: () => nft.updateSet([key], "lease") }
+  const renew = update("lease", [key])
   const isServed = [sport("udp", ...VXLAN_SOURCE_PORTS), IS_IPV4, isTo("wide"), memberOf("lease", key)]
   const outgoing = [
     rule([dport("udp", VXLAN_PORT), vniRange(PROBE_VNI, PROBE_VNI)], renew),

@@ -32,7 +32,7 @@ import {
 import { ACCEPT, type Action, DROP, rule, sequence } from "../firewall/rule.ts"
 import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
 
 const NAME = `nf_tables ip ${PASSTHROUGH_TABLE}`
@@ -100,7 +100,7 @@ const TABLE: Table = {
     destinations: { key: ["inet_service", "inet_service"], value: ["ipv4_addr"] },
     receivers: { key: ["inet_service", "inet_service"], value: ["inet_service"] },
   },
-  chains: [{ name: "prerouting", hook: "prerouting", priority: PRIORITY, rules: PREROUTING }],
+  chains: [chainAt("prerouting", PRIORITY, PREROUTING)],
 }
 
 export class PassthroughTable {

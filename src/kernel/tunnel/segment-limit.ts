@@ -5,7 +5,7 @@
 import { SEGMENT_LIMIT_TABLE } from "../../model/kernel/firewall.ts"
 import { type NamespacePath, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { link } from "../../netlink/index.ts"
-import { FAMILIES, IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
+import { FAMILIES } from "../../packets/fields.ts"
 import { network, TCP_SYN } from "../firewall/matches.ts"
 import { clampMss, rule } from "../firewall/rule.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
@@ -16,10 +16,7 @@ import type { Table } from "../tables/table.ts"
 const PRIORITY = -10
 
 function tableOf(mtu: number | null): Table {
-  const rulesOf = (bytes: number) =>
-    FAMILIES.map((family) =>
-      rule([network(family), TCP_SYN], clampMss(bytes - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES)),
-    )
+  const rulesOf = (bytes: number) => FAMILIES.map((family) => rule([network(family), TCP_SYN], clampMss(bytes, family)))
   const hook = { name: "from-vxlan", hook: "ingress", device: VXLAN_NAME, priority: PRIORITY } as const
   const chains = mtu === null ? [] : [{ ...hook, rules: rulesOf(mtu) }]
   return { family: "netdev", name: SEGMENT_LIMIT_TABLE, endsWithProcess: true, chains }

@@ -34,7 +34,7 @@ import {
   payload,
   vniRange,
 } from "../firewall/matches.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, newContents, setOf } from "../tables/contents.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
@@ -75,10 +75,7 @@ const TABLE: Table = {
   name: SENDERS_TABLE,
   sets: { unlimited: ["ipv4_addr"] },
   maps: { limited: { key: ["ipv4_addr"], value: ["verdict"] } },
-  chains: [
-    { name: "input", hook: "input", priority: PRIORITY, rules: INPUT },
-    { name: "forward", hook: "forward", priority: PRIORITY, rules: FORWARD },
-  ],
+  chains: [chainAt("input", PRIORITY, INPUT), chainAt("forward", PRIORITY, FORWARD)],
 }
 
 /** The copy runs after the original, so it drops packets only while the original is missing. */

@@ -17,7 +17,7 @@ import {
   sport,
 } from "../firewall/matches.ts"
 import { ACCEPT, DROP, NOTRACK, rule, setConnectionMark, setMark } from "../firewall/rule.ts"
-import type { Table } from "../tables/table.ts"
+import { chainAt, type Table } from "../tables/table.ts"
 import { DNS_PORT } from "../../model/dns/queries.ts"
 import type { ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
 import { IP_PRIORITY } from "../../netlink/nft-changes.ts"
@@ -52,8 +52,8 @@ export function clientTable({ device, hasZones, clients }: ClientNamespaceState)
       { name: "untracked", hook: "prerouting", priority: IP_PRIORITY.raw, rules: untracked },
       { name: "sorting", hook: "prerouting", priority: IP_PRIORITY.filter, rules: sorting },
       { name: "own", hook: "output", priority: IP_PRIORITY.filter, rules: own },
-      { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
-      { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
+      chainAt("input", IP_PRIORITY.filter, input),
+      chainAt("forward", IP_PRIORITY.filter, forward),
     ],
   }
 }

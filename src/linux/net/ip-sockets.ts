@@ -106,6 +106,7 @@ export function sendRaw(
   const family = to.length === 4 ? AF_INET : AF_INET6
   openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol, namespace }, (fd) => {
     forbidFragments(fd, family)
+    // A refusal is ignored, because the caller's trace shows where the packet ended.
     unlessRefused(() => {
       if (from) bind(fd, socketAddress(from))
       for (const packet of packets) sendto(fd, packet, socketAddress(to))

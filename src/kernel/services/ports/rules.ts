@@ -15,7 +15,7 @@ import {
 } from "../../../model/services/transit.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
 import type { MapType, SetKey } from "../../../netlink/nft-sets.ts"
-import { FAMILIES, IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../../packets/fields.ts"
+import { FAMILIES } from "../../../packets/fields.ts"
 import {
   ADDRESS_FIELDS,
   ctState,
@@ -330,7 +330,7 @@ function sourceRules(transit: TransitState, family: Family): FirewallRule[] {
 
 /** Clamps TCP's MSS to the transit's MTU, for clients that receive no ICMP errors. */
 function mssRules({ device, mtu }: TransitState, family: Family): FirewallRule[] {
-  return [rule([oif(device), network(family), TCP_SYN], clampMss(mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES))]
+  return [rule([oif(device), network(family), TCP_SYN], clampMss(mtu, family))]
 }
 
 /**

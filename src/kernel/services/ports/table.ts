@@ -12,9 +12,8 @@ import { ELEMENTS_PER_RULE, slicesOf } from "../../../model/services/tables.ts"
 import { UNSUPPORTED } from "../../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart, portValue } from "../../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatByChoice, type Hash, type PortSource, type Turns } from "../../../netlink/nft-rules.ts"
-import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
-import { DESTINATION_PORT, l4proto } from "../../firewall/matches.ts"
+import { DESTINATION_PORT, l4proto, portKey } from "../../firewall/matches.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, newContents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
@@ -155,10 +154,6 @@ function contentsOf({
 
 function isRange({ count }: Pick<ServicePortState, "count">): boolean {
   return count > 1
-}
-
-function portKey(protocol: ServicePortState["protocol"], port: number): string {
-  return keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2)
 }
 
 function addLimited(contents: Contents, { pair, transitPorts, addresses }: LimitedEntry): void {
