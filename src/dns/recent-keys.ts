@@ -1,4 +1,5 @@
 import type { Clock } from "../base/clock.ts"
+import { dropOldest } from "../base/drop-oldest.ts"
 
 /** Keys that expire `keptMs` after they were last added. Beyond `sizeMax`, the oldest is dropped. */
 export class RecentKeys {
@@ -13,8 +14,8 @@ export class RecentKeys {
 
   add(key: string): void {
     this.#keys.delete(key)
-    if (this.#keys.size >= this.sizeMax) this.#keys.delete(this.#keys.keys().next().value!)
     this.#keys.set(key, this.clock.monotonic() + this.keptMs)
+    dropOldest(this.#keys, this.sizeMax)
   }
 
   has(key: string): boolean {

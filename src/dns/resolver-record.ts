@@ -57,8 +57,13 @@ export class ResolverRecord {
     this.#forgetOldFailures(now)
     if (outcome === "refused" || outcome === "failed") this.#failures.delete("silent")
     if (outcome !== "unreachable") this.#failures.delete("unreachable")
-    const failures = this.#failures.get(outcome) ?? { outcome, count: 0, firstAt: now, lastAt: now, domains: new Map() }
-    this.#failures.set(outcome, failures)
+    const failures = this.#failures.getOrInsert(outcome, {
+      outcome,
+      count: 0,
+      firstAt: now,
+      lastAt: now,
+      domains: new Map(),
+    })
     failures.count++
     failures.lastAt = now
     // A tenant counts with one domain, so that it can neither raise the warning nor crowd out other evidence.

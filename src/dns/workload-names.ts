@@ -3,6 +3,7 @@
  * state, so that a name changes together with the kernel. Only an index of addresses is kept in addition.
  */
 import type { Clock } from "../base/clock.ts"
+import { dropOldest } from "../base/drop-oldest.ts"
 import { canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import { aliasesOf } from "../model/endpoints/aliases.ts"
 import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
@@ -337,8 +338,8 @@ export class WorkloadNames {
     return [...Map.groupBy(hosts, ({ endpoint }) => endpoint.networkId)].flatMap(([networkId, group]) => {
       const key = `${networkId}/${question}`
       const turn = this.#turns.get(key) ?? 0
-      if (turn === 0 && this.#turns.size >= TURNS_MAX) this.#turns.delete(this.#turns.keys().next().value!)
       this.#turns.set(key, turn + 1)
+      dropOldest(this.#turns, TURNS_MAX)
       const first = turn % group.length
       return [...group.slice(first), ...group.slice(0, first)]
     })

@@ -7,7 +7,7 @@ import type { ErrorKind } from "../base/error-kind.ts"
 import { type OvlErrorOptions, SubjectError } from "../base/errors.ts"
 
 const NAMES = new Map<number, string>()
-for (const [name, number] of Object.entries(constants.errno)) if (!NAMES.has(number)) NAMES.set(number, name)
+for (const [name, number] of Object.entries(constants.errno)) NAMES.getOrInsert(number, name)
 /** These two numbers have two names each, so the usual name is set explicitly. */
 NAMES.set(11, "EAGAIN")
 NAMES.set(95, "EOPNOTSUPP")

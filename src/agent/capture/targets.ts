@@ -19,11 +19,8 @@ export function captureParts(clusterState: ClusterState, request: CaptureRequest
     endpointsNamed(clusterState, name)?.flatMap((each) => addressesOf(each).map(bareIp)) ?? null
   const filter = request.filter === undefined ? null : filterText(parseFilter(request.filter, resolveHost))
   const parts = new Map<string, CapturePart>()
-  const partOf = (nodeId: string): CapturePart => {
-    const part = parts.get(nodeId) ?? { networkIds: [], endpointIds: [], filter, outer, snaplen }
-    parts.set(nodeId, part)
-    return part
-  }
+  const partOf = (nodeId: string) =>
+    parts.getOrInsert(nodeId, { networkIds: [], endpointIds: [], filter, outer, snaplen })
   const addNetwork = (nodeId: string, networkId: string) => {
     const { networkIds } = partOf(nodeId)
     if (!networkIds.includes(networkId)) networkIds.push(networkId)

@@ -301,7 +301,7 @@ export class UnreportedEndpoints {
       for (const each of endpoints) kept.endpoints.set(each.id, renamedTo(each, free))
       return this.#deps.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
     }
-    for (const each of endpoints) if (!this.#takenSince.has(each)) this.#takenSince.set(each, clock.monotonic())
+    for (const each of endpoints) this.#takenSince.getOrInsert(each, clock.monotonic())
     // These refusals may be temporary. A limited node may not restore its network or exceed its quota, but another node
     // may be about to resolve that.
     const mayPass = [...TAKEN_CODES, "node_limited", "quota_exceeded"].includes(code)

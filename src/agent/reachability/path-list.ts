@@ -157,8 +157,7 @@ export class PathList {
     const { mtu, passes } = this.#deps.tunnel?.fullSize(peer.id) ?? { mtu: 0, passes: null }
     if (passes === true) this.#measured.delete(peer.id)
     if (passes !== false) return passes === null ? listed : undefined
-    const measured = this.#measured.get(peer.id) ?? { mtu: null, dueAt: now }
-    this.#measured.set(peer.id, measured)
+    const measured = this.#measured.getOrInsert(peer.id, { mtu: null, dueAt: now })
     if (now >= measured.dueAt && this.#measuring < MEASURES_AT_ONCE_MAX) {
       measured.dueAt = now + MEASURE_INTERVAL_MS
       this.#measuring++

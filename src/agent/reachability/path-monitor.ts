@@ -389,8 +389,7 @@ function sharedByNode(clusterState: ClusterState, nodeId: string): Map<string, S
     for (const id of nodeIds) {
       const node = clusterState.nodes.get(id)
       if (id === nodeId || node?.state !== "member") continue
-      const shared = peers.get(id) ?? { hasSecure: false, hasPlain: false, networkIds: [] }
-      peers.set(id, shared)
+      const shared = peers.getOrInsert(id, { hasSecure: false, hasPlain: false, networkIds: [] })
       shared.networkIds.push(network.id)
       const isSecure = isSecureAmong(clusterState, network, [self, node])
       shared[isSecure ? "hasSecure" : "hasPlain"] = true

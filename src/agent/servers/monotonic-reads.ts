@@ -138,9 +138,7 @@ export class MonotonicReads {
   }
 
   #stateOf({ connection }: ServerSender): ServerState {
-    const state = this.#servers.get(connection) ?? { revision: 0 }
-    this.#servers.set(connection, state)
-    return state
+    return this.#servers.getOrInsert(connection, { revision: 0 })
   }
 }
 

@@ -36,12 +36,7 @@ export class OperationBatch {
   private readonly descriptorOf = (ns: string): number => this.peers.get(ns)?.fd ?? -1
 
   private indexOf(name: string): number | null {
-    let index = this.indexes.get(name)
-    if (index === undefined) {
-      index = link.indexOf(this.socket, name)
-      this.indexes.set(name, index)
-    }
-    return index
+    return this.indexes.getOrInsertComputed(name, () => link.indexOf(this.socket, name))
   }
 
   /** Drops the cached indexes of links that were deleted outside this batch. */
@@ -83,8 +78,7 @@ export class OperationBatch {
     const refusedOnes = new Map<NetlinkOperation, NetlinkError>()
     for (const failure of failures) {
       const owner = this.owners[failure.index]!
-      if (isHarmless(owner, failure.errnoName)) continue
-      if (!refusedOnes.has(owner)) refusedOnes.set(owner, failure)
+      if (!isHarmless(owner, failure.errnoName)) refusedOnes.getOrInsert(owner, failure)
     }
     // An operation whose first request succeeded has created its object, even if a later request failed.
     const wasCreated = (operation: NetlinkOperation) => {

@@ -1,7 +1,7 @@
 /** Reads the firewall rules of a namespace, with nft and with both back ends of iptables. */
 import { within } from "../../linux/namespaces.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { type NamespacePath } from "../../model/kernel/dataplane.ts"
+import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { findProgram, legacyTables, parseSaveText, usesLegacy } from "../firewall/iptables.ts"
 import { listingOfIptables } from "./iptables-rules.ts"
 import { type Listing, parseListing } from "./nft-verdict.ts"
@@ -37,9 +37,7 @@ export class Listings {
   #once(program: string, family: Family): Promise<ListedRules> {
     // A listing that cannot be parsed must not hide a cause that a later step finds.
     const read = async () => ({ program, listing: await this.#listing(program, family).catch(() => null) })
-    const listed = this.#read.get(program) ?? read()
-    this.#read.set(program, listed)
-    return listed
+    return this.#read.getOrInsertComputed(program, read)
   }
 
   async #listing(program: string, family: Family): Promise<Listing | null> {

@@ -221,8 +221,7 @@ export class Rulesets {
   async #all(family: Family, isLegacyOnly = false): Promise<{ ruleset: Ruleset; program: string }[]> {
     return (await this.#listings.of(family, isLegacyOnly)).flatMap(({ program, listing }) => {
       if (listing === null) return []
-      const ruleset = this.#rulesets.get(listing) ?? new Ruleset(listing)
-      this.#rulesets.set(listing, ruleset)
+      const ruleset = this.#rulesets.getOrInsertComputed(listing, () => new Ruleset(listing))
       return { ruleset, program }
     })
   }

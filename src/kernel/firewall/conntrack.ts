@@ -115,7 +115,6 @@ export function* deleteConnections(
     for (const { family, key } of yield* list(socket, filter, isStale))
       if (socket.request(DELETE, family, key) && ++deleted % CHANGES_PER_TURN_MAX === 0) yield* nextTurn()
   }
-
   return deleted
 }
 

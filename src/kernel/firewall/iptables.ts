@@ -35,8 +35,8 @@ function locate(program: string): string {
   })
 }
 
-function programName(family: Family, verb: "save" | "restore"): string {
-  return `${family === 4 ? "iptables" : "ip6tables"}-${verb}`
+function programName(family: Family, command: `${"" | "legacy-" | "nft-"}${"save" | "restore"}`): string {
+  return `${family === 4 ? "iptables" : "ip6tables"}-${command}`
 }
 
 export function hasIptables(family: Family): boolean {
@@ -73,11 +73,9 @@ const nfTablesPrograms = new Map<string, boolean>()
 export function usesNfTables(family: Family): boolean {
   const program = programName(family, "restore")
   const file = realpathSync(locate(program))
-  const known = nfTablesPrograms.get(file)
-  if (known !== undefined) return known
-  const uses = runBlocking(run(program, ["--version"], "")).includes("nf_tables")
-  nfTablesPrograms.set(file, uses)
-  return uses
+  return nfTablesPrograms.getOrInsertComputed(file, () =>
+    runBlocking(run(program, ["--version"], "")).includes("nf_tables"),
+  )
 }
 
 /** True if the program `iptables` is iptables-legacy, whose changes the kernel does not report. */
@@ -87,7 +85,7 @@ export function usesLegacy(family: Family): boolean {
 
 /** Returns true if iptables-legacy is installed, either under its own name or as `iptables`. */
 export function hasLegacyIptables(family: Family): boolean {
-  return findProgram(legacyName(family, "save")) !== null || usesLegacy(family)
+  return findProgram(programName(family, "legacy-save")) !== null || usesLegacy(family)
 }
 
 /** Returns all tables as iptables-save prints them. Errors: `no_iptables`, `iptables_failed`. */
@@ -111,24 +109,16 @@ export function* restoreLegacyRules(family: Family, text: string): Steps<void> {
 
 /** Returns true if iptables-nft-restore is installed under that name. */
 export function hasNftIptables(family: Family): boolean {
-  return findProgram(nftRestoreName(family)) !== null
+  return findProgram(programName(family, "nft-restore")) !== null
 }
 
 /** Applies the output of `restoreText` with iptables-nft-restore, even while the host uses iptables-legacy. */
 export function* restoreNftRules(family: Family, text: string): Steps<void> {
-  yield* run(nftRestoreName(family), RESTORE_OPTIONS, text)
-}
-
-function nftRestoreName(family: Family): string {
-  return `${family === 4 ? "iptables" : "ip6tables"}-nft-restore`
-}
-
-function legacyName(family: Family, verb: "save" | "restore"): string {
-  return `${family === 4 ? "iptables" : "ip6tables"}-legacy-${verb}`
+  yield* run(programName(family, "nft-restore"), RESTORE_OPTIONS, text)
 }
 
 function legacyProgram(family: Family, verb: "save" | "restore"): string {
-  const name = legacyName(family, verb)
+  const name = programName(family, `legacy-${verb}`)
   return findProgram(name) === null ? programName(family, verb) : name
 }
 

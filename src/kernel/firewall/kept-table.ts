@@ -146,7 +146,6 @@ export class KeptTable {
   #write(table: Table, text: string, nodes: Contents, when: { areRulesWritten: boolean; isFirst: boolean }): void {
     const before = this.#installed
     const owner = this.keeper.socket()
-
     const changes =
       text === before?.text
         ? contentChanges(table, before.nodes, nodes)

@@ -49,12 +49,8 @@ export function hasIpv6(device: string): boolean {
  */
 export function staticRows(rows: readonly FdbEntry[]): Map<number, string[]> {
   const macs = new Map<number, string[]>()
-  for (const row of rows) {
-    if (row.on !== "master" || row.state !== "static") continue
-    const portMacs = macs.get(row.index)
-    if (portMacs) portMacs.push(row.mac)
-    else macs.set(row.index, [row.mac])
-  }
+  for (const row of rows)
+    if (row.on === "master" && row.state === "static") macs.getOrInsert(row.index, []).push(row.mac)
   return macs
 }
 

@@ -97,8 +97,7 @@ export class WorkloadInterfaces {
     // dropped.
     if (this.cache === null) this.known.delete(ns)
     if (this.cache === null || ns === HOST_NAMESPACE || isHiddenPath(ns)) return this.readOne(ns, ifname)
-    if (!this.cache.has(ns)) this.cache.set(ns, this.interfacesOf(ns))
-    const ends = this.cache.get(ns)
+    const ends = this.cache.getOrInsertComputed(ns, () => this.interfacesOf(ns))
     return ends === undefined ? this.readOne(ns, ifname) : (ends.get(ifname) ?? null)
   }
 

@@ -160,7 +160,6 @@ export class OwnedTable {
   #replace(ruleset: RulesetHandle, wanted: Contents): void {
     const creation = [...creationOf(this.base), ...contentChanges(this.base, NO_CONTENTS, wanted)]
     // A deletion waits for the kernel's readers, so it is only sent if the table exists.
-
     const write = () => this.#commit(ruleset, [...deletionIfExists(ruleset.socket, this.base), ...creation])
     // The write is tried twice, because another program may flush the rules between the check for the table and the
     // transaction.

@@ -76,10 +76,9 @@ function portEchoes(ports: readonly { ns: NamespacePath; index: number | null }[
   const byNamespace = new Map<NamespacePath, { indexes: Set<number>; bridgeEchoesLeft: number }>()
   for (const { ns, index } of ports) {
     if (index === null) continue
-    const found = byNamespace.get(ns) ?? { indexes: new Set(), bridgeEchoesLeft: 0 }
+    const found = byNamespace.getOrInsert(ns, { indexes: new Set(), bridgeEchoesLeft: 0 })
     found.indexes.add(index)
     found.bridgeEchoesLeft++
-    byNamespace.set(ns, found)
   }
   return (path, { kind, index }) => {
     const found = byNamespace.get(path)

@@ -35,8 +35,7 @@ let isServing = false
  * shares are served in rotation, and a turn serves no further caller once their work has taken SLICE_MS.
  */
 export function takeSliceOf(share: string): Promise<void> {
-  const queue = sliceQueues.get(share) ?? []
-  sliceQueues.set(share, queue)
+  const queue = sliceQueues.getOrInsert(share, [])
   if (!isServing) void serveSlices()
   return new Promise((resolve) => queue.push(resolve))
 }

@@ -60,14 +60,13 @@ export class RemoteFrames {
    */
   add(node: string, chunk: Uint8Array, now: bigint): void {
     this.#awaited.delete(node)
-    const remote = this.#remotes.get(node) ?? {
+    const remote = this.#remotes.getOrInsertComputed(node, () => ({
       stream: new BlockSplitter(),
       interfaces: [],
       sentUntil: 0n,
       receivedAt: now,
-    }
+    }))
     remote.receivedAt = now
-    this.#remotes.set(node, remote)
     for (const block of parseBlocks(remote.stream.add(chunk))) {
       if (block.kind === "interface") remote.interfaces.push(this.#interfaces.indexOf(block.name, block.description))
       if (block.kind !== "frame" && block.kind !== "statistics") continue
