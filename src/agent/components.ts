@@ -96,11 +96,8 @@ export class Components {
   readonly #list: { name: string; component: Component; isStarted: boolean }[] = []
   /** The `applyBatch` methods of the components, cached because every attach waits for them. */
   #followers: NonNullable<Component["applyBatch"]>[] | null = null
-  readonly #log: Log
 
-  constructor(log: Log) {
-    this.#log = log
-  }
+  constructor(private readonly log: Log) {}
 
   /** Appends components under their names, in the order given. Skips those that this node does not have. */
   add<Name extends ComponentName = never>(components: Record<NoInfer<Name>, Entry> & Record<string, Entry>): void {
@@ -166,7 +163,7 @@ export class Components {
         const closed = entry.component.close?.()
         if (closed) await closed
       } catch (error) {
-        this.#log.warn("cleanup step failed", { why: messageOf(error), component: entry.name })
+        this.log.warn("cleanup step failed", { why: messageOf(error), component: entry.name })
       }
     }
   }

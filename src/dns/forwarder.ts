@@ -62,7 +62,6 @@ export interface ForwarderOptions {
 type OnOutcome = (server: string, outcome: ResolverOutcome) => void
 
 export class Forwarder {
-  readonly #deps: ForwarderOptions
   readonly #open = new Set<Exchange>()
   readonly #pending: PendingQueries
   /**
@@ -70,10 +69,9 @@ export class Forwarder {
    */
   readonly #failures: RecentKeys
 
-  constructor(options: ForwarderOptions) {
-    this.#deps = options
-    this.#pending = options.pending ?? new PendingQueries()
-    this.#failures = new RecentKeys(options.clock, DNS_FAILURE_KEPT_MS, DNS_FAILURES_MAX)
+  constructor(private readonly deps: ForwarderOptions) {
+    this.#pending = deps.pending ?? new PendingQueries()
+    this.#failures = new RecentKeys(deps.clock, DNS_FAILURE_KEPT_MS, DNS_FAILURES_MAX)
   }
 
   /**
@@ -87,12 +85,12 @@ export class Forwarder {
     reply: (message: Uint8Array) => void,
     onOutcome: OnOutcome = () => {},
   ): void {
-    const servers = this.#deps.upstreams.servers()
+    const servers = this.deps.upstreams.servers()
     const key = `${sender.id} ${transport} ${Buffer.from(query.question).toString("latin1")}`
     let release = servers.length === 0 || this.#failures.has(key) ? null : this.#pending.take(sender)
     if (!release) return reply(replyTo(query, transport, RCODE.serverFailure))
     const exchange = new Exchange({
-      ...this.#deps,
+      ...this.deps,
       query,
       transport,
       servers,
@@ -144,7 +142,6 @@ interface ExchangeOptions extends ForwarderOptions {
 
 /** One query of a client and the queries to resolvers for it. */
 class Exchange {
-  readonly #deps: ExchangeOptions
   readonly #cancels: (() => void)[] = []
   /** Resolvers that have not answered. */
   readonly #waitingFor = new Set<string>()
@@ -156,13 +153,12 @@ class Exchange {
   #ended = false
   readonly #next: Timer
 
-  constructor(options: ExchangeOptions) {
-    this.#deps = options
-    this.#next = new Timer(options.clock, () => this.#queryNext())
+  constructor(private readonly deps: ExchangeOptions) {
+    this.#next = new Timer(deps.clock, () => this.#queryNext())
   }
 
   start(): void {
-    const { clock } = this.#deps
+    const { clock } = this.deps
     this.#cancels.push(clock.after(DNS_FORWARD_TIMEOUT_MS, () => this.#timeOut()))
     const endsAt = clock.monotonic() + DNS_FORWARD_LISTEN_MS
     this.#cancels.push(clock.after(DNS_FORWARD_LISTEN_MS, () => this.#stopListening(endsAt)))
@@ -174,22 +170,22 @@ class Exchange {
     this.#ended = true
     this.#next.cancel()
     for (const cancel of this.#cancels) cancel()
-    this.#deps.onEnd()
+    this.deps.onEnd()
   }
 
   #stopListening(dueAt: number): void {
-    const { clock, transport, onOutcome } = this.#deps
+    const { clock, transport, onOutcome } = this.deps
     if (transport === "udp" && clock.monotonic() - dueAt < STALL_MS)
       for (const server of this.#waitingFor) onOutcome(server, "silent")
     this.#isAbandoned = transport === "udp" && RESOLVED_STUBS.some((server) => this.#waitingFor.has(server))
     if (!this.#isAbandoned) return this.end()
-    this.#deps.onAbandoned()
+    this.deps.onAbandoned()
     this.#cancels.push(clock.after(RESOLVED_QUERY_MS - DNS_FORWARD_LISTEN_MS, () => this.end()))
   }
 
   #queryNext(): void {
     this.#next.cancel()
-    const { servers, query, transport, upstreams, random } = this.#deps
+    const { servers, query, transport, upstreams, random } = this.deps
     // Choose the resolver with the fewest queries so far, and among those the most preferred.
     const times = (server: string) => this.#queried.filter((each) => each === server).length
     const [server] = servers.filter((each) => !this.#failed.has(each)).sort((a, b) => times(a) - times(b))
@@ -206,7 +202,7 @@ class Exchange {
 
   #receive(server: string, id: number, message: Uint8Array | null): void {
     if (this.#ended) return
-    const { query, transport, onResponse, onOutcome, reply } = this.#deps
+    const { query, transport, onResponse, onOutcome, reply } = this.deps
     const rcode = message === null ? RCODE.serverFailure : responseCode(query, id, message)
     // Ignore a message that is not a response to this query, since it may be forged.
     if (rcode === null) return
@@ -219,7 +215,7 @@ class Exchange {
       const overtaken = this.#queried
         .slice(0, this.#queried.indexOf(server))
         .filter((each) => this.#waitingFor.has(each))
-      for (const each of overtaken) this.#deps.onOverdue?.(each)
+      for (const each of overtaken) this.deps.onOverdue?.(each)
       if (!this.#replied) reply(forwardedAnswer(query, message, replyLimit(query, transport)))
       this.#replied = true
       return this.end()
@@ -229,8 +225,8 @@ class Exchange {
   }
 
   #timeOut(): void {
-    this.#deps.onTimeout()
-    for (const server of this.#waitingFor) this.#deps.onOverdue?.(server)
+    this.deps.onTimeout()
+    for (const server of this.#waitingFor) this.deps.onOverdue?.(server)
     this.#replyFailure()
   }
 
@@ -240,7 +236,7 @@ class Exchange {
   }
 
   #replyFailure(): void {
-    const { query, transport, reply } = this.#deps
+    const { query, transport, reply } = this.deps
     if (!this.#replied) reply(replyTo(query, transport, RCODE.serverFailure))
     this.#replied = true
   }

@@ -65,14 +65,15 @@ const EMPTY_ANSWERS_MAX = 4_096
  * an unrelated address.
  */
 export class SearchListQueries {
-  readonly #domains: () => readonly string[]
   /** The recent empty answers, each as `<client> <type> <name>`. */
   readonly #emptyAnswers: RecentKeys
 
   /** `domains` returns the search domains of the host's resolv.conf, which workloads have too. */
-  constructor(clock: Clock, domains: () => readonly string[]) {
+  constructor(
+    clock: Clock,
+    private readonly domains: () => readonly string[],
+  ) {
     this.#emptyAnswers = new RecentKeys(clock, FOLLOW_UP_MS, EMPTY_ANSWERS_MAX)
-    this.#domains = domains
   }
 
   /** Records that a query for a workload's name was answered without a record of this type. */
@@ -87,7 +88,7 @@ export class SearchListQueries {
 
   /** Returns the names from which a resolver library would make this name by appending a search domain. */
   stemsOf(name: string): string[] {
-    return this.#domains().flatMap((domain) => {
+    return this.domains().flatMap((domain) => {
       const suffix = `.${domain.toLowerCase().replace(/\.$/, "")}`
       return name.endsWith(suffix) ? name.slice(0, -suffix.length) : []
     })

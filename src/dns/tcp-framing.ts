@@ -11,12 +11,9 @@ export function withLengthPrefix(message: Uint8Array): Uint8Array {
 
 /** Splits a stream into messages of at most `maxBytes`. */
 export class TcpMessageReader {
-  readonly #maxBytes: number
   #pending = new Uint8Array(0)
 
-  constructor(maxBytes: number = TCP_MESSAGE_MAX_BYTES) {
-    this.#maxBytes = maxBytes
-  }
+  constructor(private readonly maxBytes: number = TCP_MESSAGE_MAX_BYTES) {}
 
   /**
    * Adds a piece of the stream, and returns the messages that are now complete. Returns null if a message is too long;
@@ -28,7 +25,7 @@ export class TcpMessageReader {
     let at = 0
     while (at + 2 <= bytes.length) {
       const length = (bytes[at]! << 8) | bytes[at + 1]!
-      if (length > this.#maxBytes) return null
+      if (length > this.maxBytes) return null
       if (at + 2 + length > bytes.length) break
       messages.push(new Uint8Array(bytes.subarray(at + 2, at + 2 + length)))
       at += 2 + length

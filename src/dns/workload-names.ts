@@ -97,8 +97,6 @@ type AddressIndex = Map<string, EndpointRecord>
 
 export class WorkloadNames {
   readonly projects: ProjectNames
-  readonly #clusterState: ClusterState
-  readonly #nodeId: string
   readonly #membersOf: (service: ServiceRecord) => readonly Member[]
   /**
    * The address index of each served network. It is null until the first query, because some networks are very large.
@@ -114,10 +112,13 @@ export class WorkloadNames {
    */
   readonly #turns = new Map<string, number>()
 
-  constructor(clusterState: ClusterState, nodeId: string, clock: Clock, tracker?: Pick<ServiceTracker, "services">) {
+  constructor(
+    private readonly clusterState: ClusterState,
+    private readonly nodeId: string,
+    clock: Clock,
+    tracker?: Pick<ServiceTracker, "services">,
+  ) {
     this.#membersOf = (service) => tracker?.services.get(service.id)?.members ?? membersOf(clusterState, service)
-    this.#clusterState = clusterState
-    this.#nodeId = nodeId
     this.projects = new ProjectNames(clusterState, nodeId)
     this.#ended = new RecentKeys(clock, ENDED_NAME_KEPT_MS, ENDED_NAMES_MAX)
   }
@@ -126,7 +127,7 @@ export class WorkloadNames {
   serveNetwork(networkId: string): void {
     if (this.#indexes.has(networkId)) return
     this.#indexes.set(networkId, null)
-    for (const endpoint of this.#clusterState.endpointsOf(networkId)) this.#endpoints.set(endpoint.id, endpoint)
+    for (const endpoint of this.clusterState.endpointsOf(networkId)) this.#endpoints.set(endpoint.id, endpoint)
   }
 
   forgetNetwork(networkId: string): void {
@@ -148,13 +149,13 @@ export class WorkloadNames {
   /** Identifies the sender of a query. Returns null if no endpoint of this node has the address on this network. */
   clientAt(networkId: string, address: string): DnsClient | null {
     const own = this.#indexOf(networkId)?.get(addressKey(address))
-    const through = this.#clusterState.networks.get(networkId)
-    if (own?.nodeId !== this.#nodeId || !through) return null
+    const through = this.clusterState.networks.get(networkId)
+    if (own?.nodeId !== this.nodeId || !through) return null
     const networks = [through]
     const endpoints = [own]
-    for (const other of this.#clusterState.endpointsOfWorkload(own.workload, own.tenant)) {
+    for (const other of this.clusterState.endpointsOfWorkload(own.workload, own.tenant)) {
       const { networkId: id, nodeId, netns } = other
-      const network = id === networkId ? undefined : this.#clusterState.networks.get(id)
+      const network = id === networkId ? undefined : this.clusterState.networks.get(id)
       // A guest's endpoints belong together although their namespaces differ, since each tap device has its own.
       const isSame = nodeId === own.nodeId && (netns === own.netns || isGuest(own))
       if (!network || !hasGateway(network) || !isSame) continue
@@ -200,14 +201,14 @@ export class WorkloadNames {
 
   /** Looks up a service, `tasks.<service>`, or else the workloads with this name or alias. The name has no network. */
   findExact(client: DnsClient, name: string): Named | undefined {
-    const { networks, asker = { nodeId: this.#nodeId } } = client
+    const { networks, asker = { nodeId: this.nodeId } } = client
     const service = this.#service(name, networks)
-    const yields = service && serviceYields(this.#clusterState, name, networks, asker, this.#membersOf(service))
+    const yields = service && serviceYields(this.clusterState, name, networks, asker, this.#membersOf(service))
     if (service && !yields && !this.#leavesNameToWorkloads(service, name, networks))
       return { name, addresses: service.vips, members: { service, scope: "tasks" } }
     const tasks = this.#findScope("tasks", name, networks)
     if (tasks) return tasks
-    const choice = chooseEndpoints(this.#clusterState, name, networks, asker)
+    const choice = chooseEndpoints(this.clusterState, name, networks, asker)
     if (!choice) return yields ? { name, reason: "projectStopped" } : undefined
     const { endpoints, reason } = choice
     const isOfOthers = endpoints.some(({ project }) => project !== undefined && project !== asker.project)
@@ -228,7 +229,7 @@ export class WorkloadNames {
     if (!members) return
     const { service, scope } = members
     const ports = targetPorts(service, members.ports)
-    const domain = foldName(`${service.name}.${this.#clusterState.nameOf("networks", service.networkId)}`)
+    const domain = foldName(`${service.name}.${this.clusterState.nameOf("networks", service.networkId)}`)
     for (const { endpoint, addresses } of this.#rotated(`srv/${name}`, hostsIn(scope, this.#membersOf(service)))) {
       const label = memberLabels(endpoint).find((each) => !this.#findListed(client, `${each}.${domain}`))
       if (label) yield* ports.map((port) => ({ name: `${label}.${domain}`, port, address: addresses[0]! }))
@@ -268,7 +269,7 @@ export class WorkloadNames {
   /** Looks up `<container>.<node>`, which gives that container whatever its health and its project. */
   #findByNode(readings: readonly Reading[]): Named | undefined {
     for (const { name, networks } of readings) {
-      const found = onNetworks(endpointsByNode(this.#clusterState, name, networks[0]?.tenant), networks)
+      const found = onNetworks(endpointsByNode(this.clusterState, name, networks[0]?.tenant), networks)
       if (found.length > 0) return { name, hosts: found.map(hostOf), reason: "node" }
     }
     return undefined
@@ -281,10 +282,10 @@ export class WorkloadNames {
   isDomain(client: DnsClient, name: string): boolean {
     const { networks } = client
     const isHeld =
-      endpointsCalled(this.#clusterState, name, networks).length > 0 ||
-      networks.some(({ id }) => this.#clusterState.serviceNamed(id, name) || this.#ended.has(`${id}/${name}`))
+      endpointsCalled(this.clusterState, name, networks).length > 0 ||
+      networks.some(({ id }) => this.clusterState.serviceNamed(id, name) || this.#ended.has(`${id}/${name}`))
     const isQualifier = (suffix: string) =>
-      networks.flatMap(namesOfNetwork).includes(suffix) || this.#clusterState.find("nodes", suffix) !== undefined
+      networks.flatMap(namesOfNetwork).includes(suffix) || this.clusterState.find("nodes", suffix) !== undefined
     return (
       isHeld && !splitsOf(name).some(([stem, suffix]) => isQualifier(suffix) && this.find(client, stem) !== "elsewhere")
     )
@@ -309,16 +310,16 @@ export class WorkloadNames {
     const own = onNetworks(endpoints.filter(hasAlias), networks)
     if (own.length === 0) return undefined
     const isOther = (endpoint: EndpointRecord) => own.every(({ id }) => id !== endpoint.id)
-    const peers = onNetworks([...this.#clusterState.endpointsOfAlias(name, own[0]!.tenant)], networks).filter(isOther)
+    const peers = onNetworks([...this.clusterState.endpointsOfAlias(name, own[0]!.tenant)], networks).filter(isOther)
     if (peers.length === 0) return undefined
-    const usable = peers.filter((each) => this.#clusterState.alive.has(each.nodeId) && isHealthy(each))
+    const usable = peers.filter((each) => this.clusterState.alive.has(each.nodeId) && isHealthy(each))
     const hosts = onNetworks([...found.filter(isOther), ...usable], networks).map(hostOf)
     return { name, addresses: own.flatMap(bareAddresses), hosts, reason: "alias" }
   }
 
   #service(name: string, networks: readonly NetworkRecord[]): ServiceRecord | undefined {
-    if (this.#clusterState.records("services").size === 0) return undefined
-    return networks.flatMap(({ id }) => this.#clusterState.serviceNamed(id, name) ?? [])[0]
+    if (this.clusterState.records("services").size === 0) return undefined
+    return networks.flatMap(({ id }) => this.clusterState.serviceNamed(id, name) ?? [])[0]
   }
 
   /**
@@ -328,9 +329,9 @@ export class WorkloadNames {
   #leavesNameToWorkloads(service: ServiceRecord, name: string, networks: readonly NetworkRecord[]): boolean {
     const members = this.#membersOf(service)
     const awaitsCheck = ({ endpoint, output }: Member) =>
-      output === NOT_CHECKED && endpoint.created <= service.created && this.#clusterState.alive.has(endpoint.nodeId)
+      output === NOT_CHECKED && endpoint.created <= service.created && this.clusterState.alive.has(endpoint.nodeId)
     if (members.some(({ health }) => health === "passing") || !members.some(awaitsCheck)) return false
-    return endpointsCalled(this.#clusterState, name, networks).length > 0
+    return endpointsCalled(this.clusterState, name, networks).length > 0
   }
 
   #rotated(question: string, hosts: Host[]): Host[] {
@@ -354,7 +355,7 @@ export class WorkloadNames {
     let result: LookupResult<string[]> = "elsewhere"
     for (const network of client.networks) {
       const endpoint = this.#indexOf(network.id)?.get(address)
-      const name = endpoint ? this.#uniqueName(endpoint) : this.#clusterState.serviceAt(network.id, address)?.name
+      const name = endpoint ? this.#uniqueName(endpoint) : this.clusterState.serviceAt(network.id, address)?.name
       if (name) return { known: [name, `${name}.${network.name}`] }
       if (ip && network.subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), ip))) result = "unknown"
     }
@@ -368,9 +369,9 @@ export class WorkloadNames {
       other.workload !== workload &&
       (other.nodeId !== nodeId || (other.project !== undefined && project !== undefined && other.project !== project))
     const isShared =
-      this.#clusterState.serviceNamed(networkId, workload) ||
-      Iterator.from(this.#clusterState.endpointsOfAlias(workload, tenant)).some(isRival)
-    return (isShared && nameWithNode(this.#clusterState, endpoint)) || workload
+      this.clusterState.serviceNamed(networkId, workload) ||
+      Iterator.from(this.clusterState.endpointsOfAlias(workload, tenant)).some(isRival)
+    return (isShared && nameWithNode(this.clusterState, endpoint)) || workload
   }
 
   /** Returns a network's address index, and builds it at first use. Returns undefined if the network is not served. */
@@ -379,7 +380,7 @@ export class WorkloadNames {
     if (index !== null) return index
     const created: AddressIndex = new Map()
     this.#indexes.set(networkId, created)
-    for (const endpoint of this.#clusterState.endpointsOf(networkId)) this.#add(endpoint)
+    for (const endpoint of this.clusterState.endpointsOf(networkId)) this.#add(endpoint)
     return created
   }
 
@@ -414,7 +415,7 @@ export class WorkloadNames {
     for (const name of [
       endpoint.workload,
       ...aliasesOf(endpoint),
-      nameWithNode(this.#clusterState, endpoint) ?? endpoint.workload,
+      nameWithNode(this.clusterState, endpoint) ?? endpoint.workload,
     ])
       this.#ended.add(`${endpoint.networkId}/${foldName(name)}`)
   }

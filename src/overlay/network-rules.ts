@@ -64,8 +64,6 @@ type Part = SelectedAddress[]
 const NO_ADDRESSES: ReadonlySet<string> = new Set()
 
 export class NetworkRules {
-  readonly #clusterState: ClusterState
-  readonly #networkId: string
   readonly #families: Family[]
   /** The network's endpoints by id, as of the last batch. `#rules` has its rules in the same way. */
   readonly #endpoints = new Map<string, EndpointRecord>()
@@ -78,9 +76,10 @@ export class NetworkRules {
   /** The addresses of the nodes, while a rule has `net:outside`. */
   #nodes = NO_ADDRESSES
 
-  constructor(clusterState: ClusterState, networkId: string) {
-    this.#clusterState = clusterState
-    this.#networkId = networkId
+  constructor(
+    private readonly clusterState: ClusterState,
+    private readonly networkId: string,
+  ) {
     this.#families = [...new Set(subnetsOf(clusterState, networkId).map(familyOf))].sort()
     this.apply({ snapshot: true, changes: [] })
   }
@@ -118,7 +117,7 @@ export class NetworkRules {
   }
 
   #endpointIds({ snapshot, changes }: Pick<ChangeBatch, "snapshot" | "changes">): Set<string> {
-    if (snapshot) return new Set([...this.#endpoints.keys(), ...idsOf(this.#clusterState.endpointsOf(this.#networkId))])
+    if (snapshot) return new Set([...this.#endpoints.keys(), ...idsOf(this.clusterState.endpointsOf(this.networkId))])
     return new Set(idsOf(changes.filter(({ type }) => type === "endpoint")))
   }
 
@@ -129,12 +128,12 @@ export class NetworkRules {
   #ruleIds({ snapshot, changes }: Pick<ChangeBatch, "snapshot" | "changes">): Set<string> {
     const concernsAll = changes.some(
       ({ type, value }) =>
-        (type === "service" || type === "route") && (value === null || value.networkId === this.#networkId),
+        (type === "service" || type === "route") && (value === null || value.networkId === this.networkId),
     )
     if (snapshot || concernsAll)
-      return new Set([OPEN_RULE, ...this.#rules.keys(), ...idsOf(this.#clusterState.rulesOf(this.#networkId))])
+      return new Set([OPEN_RULE, ...this.#rules.keys(), ...idsOf(this.clusterState.rulesOf(this.networkId))])
     const ids = new Set(idsOf(changes.filter(({ type }) => type === "rule")))
-    return changes.some(({ type, id }) => type === "network" && id === this.#networkId) ? ids.add(OPEN_RULE) : ids
+    return changes.some(({ type, id }) => type === "network" && id === this.networkId) ? ids.add(OPEN_RULE) : ids
   }
 
   #followEndpoints(ids: Set<string>, removed: Part, added: Part): string[] {
@@ -142,7 +141,7 @@ export class NetworkRules {
     const released: string[] = []
     for (const id of ids) {
       const before = this.#endpoints.get(id)
-      const after = this.#ownRecord(this.#clusterState.endpoints.get(id))
+      const after = this.#ownRecord(this.clusterState.endpoints.get(id))
       if (before === after) continue
       if (after) this.#endpoints.set(id, after)
       else this.#endpoints.delete(id)
@@ -169,7 +168,7 @@ export class NetworkRules {
   #followNodes(removed: Part, added: Part): boolean {
     const before = this.#nodes
     const isUsed = this.#groups.some((group, at) => at >= GROUPS && at < OPEN_GROUP && group.length > 0)
-    this.#nodes = isUsed ? publicNodeAddresses(this.#clusterState) : NO_ADDRESSES
+    this.#nodes = isUsed ? publicNodeAddresses(this.clusterState) : NO_ADDRESSES
     if (this.#nodes === before) return false
     const gained = this.#nodes.difference(before)
     for (const address of this.#notOutside(gained)) added.push(address)
@@ -189,13 +188,13 @@ export class NetworkRules {
     const inputsOf = (side: string) =>
       texts.getOrInsertComputed(side, () =>
         side === OUTSIDE_SELECTOR
-          ? subnetsNotOutside(this.#clusterState, this.#networkId).join()
-          : servicesTextOf(this.#clusterState, this.#networkId, side),
+          ? subnetsNotOutside(this.clusterState, this.networkId).join()
+          : servicesTextOf(this.clusterState, this.networkId, side),
       )
     let hasLostRule = false
     for (const id of ids) {
       const before = this.#rules.get(id)
-      const record = this.#ownRecord(this.#clusterState.records("rules").get(id))
+      const record = this.#ownRecord(this.clusterState.records("rules").get(id))
       const open = id === OPEN_RULE ? this.#openPart() : undefined
       const inputs = open ? openPartText(open) : record && `${inputsOf(record.from)} ${inputsOf(record.to)}`
       if (before?.inputs === inputs) continue
@@ -229,7 +228,7 @@ export class NetworkRules {
       )
       return { kind: "endpoints", selector: text, tag }
     }
-    return resolveForKernel(this.#clusterState, record).map((each) => ({
+    return resolveForKernel(this.clusterState, record).map((each) => ({
       ...each,
       from: tagged(each.from),
       to: tagged(each.to),
@@ -237,8 +236,8 @@ export class NetworkRules {
   }
 
   #openPart(): OpenPart | null {
-    const network = this.#clusterState.networks.get(this.#networkId)
-    return network ? openPartOf(this.#clusterState, network) : null
+    const network = this.clusterState.networks.get(this.networkId)
+    return network ? openPartOf(this.clusterState, network) : null
   }
 
   #resolveOpen(open: OpenPart, added: Part): TaggedRule[] {
@@ -269,7 +268,7 @@ export class NetworkRules {
       addresses: new Map(),
     }))
     if (set.uses++ > 0) return set
-    for (const endpoint of ruleEndpoints(this.#clusterState, this.#networkId, candidates))
+    for (const endpoint of ruleEndpoints(this.clusterState, this.networkId, candidates))
       added.push(...count(set, endpoint, 1))
     return set
   }
@@ -297,7 +296,7 @@ export class NetworkRules {
   }
 
   #ownRecord<T extends { networkId: string }>(record: T | undefined): T | undefined {
-    return record?.networkId === this.#networkId ? record : undefined
+    return record?.networkId === this.networkId ? record : undefined
   }
 }
 

@@ -38,27 +38,24 @@ const DNS_PORTS = [53, 5353]
 
 /** Reads fields of a frame. Bytes beyond the end count as zero. */
 class Bytes {
-  readonly #bytes: Uint8Array
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes
-  }
+  constructor(private readonly bytes: Uint8Array) {}
   get length(): number {
-    return this.#bytes.length
+    return this.bytes.length
   }
   byte(at: number): number {
-    return this.#bytes[at] ?? 0
+    return this.bytes[at] ?? 0
   }
   half(at: number): number {
-    return readUint16(this.#bytes, at)
+    return readUint16(this.bytes, at)
   }
   word(at: number): number {
     return this.half(at) * 65_536 + this.half(at + 2)
   }
   slice(from: number): Uint8Array {
-    return this.#bytes.subarray(Math.min(from, this.length))
+    return this.bytes.subarray(Math.min(from, this.length))
   }
   mac(at: number): string {
-    return readMacText(this.#bytes, at)
+    return readMacText(this.bytes, at)
   }
   ip(at: number, family: 4 | 6): string {
     const count = family === 4 ? 4 : 16

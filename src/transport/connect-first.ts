@@ -54,7 +54,6 @@ function isName(address: string): boolean {
 }
 
 class Attempts {
-  readonly #options: ConnectFirstOptions
   readonly #outcome = Promise.withResolvers<PeerConnection>()
   readonly result = this.#outcome.promise
   readonly #waiting: string[]
@@ -63,8 +62,7 @@ class Attempts {
   readonly #stagger: Timer
   readonly #deadline: Timer
 
-  constructor(options: ConnectFirstOptions) {
-    this.#options = options
+  constructor(private readonly options: ConnectFirstOptions) {
     this.#waiting = [...options.addresses]
     this.#stagger = new Timer(options.clock, () => this.#next())
     this.#deadline = new Timer(options.clock, () => this.#fail())
@@ -74,7 +72,7 @@ class Attempts {
 
   #next(): void {
     if (this.#deadline.isClosed) return
-    const { addresses, timeoutMs } = this.#options
+    const { addresses, timeoutMs } = this.options
     const address = this.#waiting.shift()
     if (address === undefined) return this.#failures.values().some((error) => !error) ? undefined : this.#fail()
     if (this.#failures.has(address)) return this.#next()
@@ -84,18 +82,18 @@ class Attempts {
     this.#try(address).catch((thrown) => {
       const error = connectError(address, thrown)
       this.#failures.set(address, error)
-      if (this.#options.isOneServer && isRefusal(error)) this.#fail()
+      if (this.options.isOneServer && isRefusal(error)) this.#fail()
       else this.#next()
     })
   }
 
   async #try(address: string): Promise<void> {
     if (isName(address)) {
-      this.#waiting.unshift(...(await resolveAddress(address, this.#options.resolve)))
+      this.#waiting.unshift(...(await resolveAddress(address, this.options.resolve)))
       this.#failures.delete(address)
       return this.#next()
     }
-    const { connect, timeoutMs } = this.#options
+    const { connect, timeoutMs } = this.options
     const connection = await connect(address, () => this.#deadline.set(timeoutMs))
     if (this.#deadline.isClosed) return connection.close()
     this.#end()
@@ -104,7 +102,7 @@ class Attempts {
 
   #fail(): void {
     this.#end()
-    const { timeoutMs } = this.#options
+    const { timeoutMs } = this.options
     const errors = [...this.#failures].map(([address, error]) => error ?? connectTimeout(address, timeoutMs))
     this.#outcome.reject(errors.find(isRefusal) ?? noneAnswers(errors))
   }

@@ -34,14 +34,12 @@ export interface CapturerOptions extends Pick<AgentContext, "nodeId" | "runDir" 
 }
 
 export class Capturer {
-  readonly #deps: CapturerOptions
   readonly #running = new Set<CaptureProcess>()
   readonly #shares = new Shares(CAPTURES_MAX)
 
-  constructor(options: CapturerOptions) {
-    this.#deps = options
-    options.requests.handleStream("capture", (parts, { share = ADMINISTRATORS }) =>
-      this.#captureFor(parts[options.nodeId]!, share),
+  constructor(private readonly deps: CapturerOptions) {
+    deps.requests.handleStream("capture", (parts, { share = ADMINISTRATORS }) =>
+      this.#captureFor(parts[deps.nodeId]!, share),
     )
   }
 
@@ -60,7 +58,7 @@ export class Capturer {
     share: string,
     signal: AbortSignal,
   ): Promise<ReadableStream<Uint8Array>> {
-    const { replica, nodeId, runDir, requests } = this.#deps
+    const { replica, nodeId, runDir, requests } = this.deps
     const { handover } = request
     // A node that is cut off from the servers still captures its own frames.
     const clusterState = (await replica.completeClusterState(null).catch(() => replica.clusterState)).of(tenant)
@@ -96,7 +94,7 @@ export class Capturer {
   /** Starts this node's part of a capture that another node has requested. */
   #captureFor(part: CapturePart, share: string): CaptureProcess {
     try {
-      const node = this.#nameOf(this.#deps.nodeId)
+      const node = this.#nameOf(this.deps.nodeId)
       const sources = captureSources(this.#here(), part)
       const limits = { snaplen: part.snaplen, count: null, forMs: null, handover: null }
       return this.#start(share, { node, sources, remotes: [], comments: [], ...limits })
@@ -114,7 +112,7 @@ export class Capturer {
   }
 
   #here() {
-    const { nodeId, replica } = this.#deps
+    const { nodeId, replica } = this.deps
     const address = replica.clusterState.nodes.get(nodeId)?.address ?? ""
     return {
       clusterState: replica.clusterState,
@@ -126,7 +124,7 @@ export class Capturer {
   }
 
   #tunnelUse(): { devices: string[]; hasLink: boolean } {
-    const { tunnel, kernel } = this.#deps
+    const { tunnel, kernel } = this.deps
     const peers = tunnel?.view()?.peers ?? []
     const addresses = peers.flatMap(({ path, endpoint }) =>
       path === "direct" && endpoint ? splitEndpoint(endpoint).address : [],
@@ -138,7 +136,7 @@ export class Capturer {
   }
 
   #nameOf(nodeId: string): string {
-    return this.#deps.replica.clusterState.nameOf("nodes", nodeId)
+    return this.deps.replica.clusterState.nameOf("nodes", nodeId)
   }
 
   #requireRoom(share: string): void {
@@ -147,11 +145,11 @@ export class Capturer {
 
   #start(share: string, task: CaptureTask): CaptureProcess {
     this.#requireRoom(share)
-    const process = this.#deps.start(task)
+    const process = this.deps.start(task)
     const release = this.#shares.take(share)
     this.#running.add(process)
-    const unsubscribe = this.#deps.events.subscribe(({ type, fields, tenant = DEFAULT_TENANT }) => {
-      const { clusterState } = this.#deps.replica
+    const unsubscribe = this.deps.events.subscribe(({ type, fields, tenant = DEFAULT_TENANT }) => {
+      const { clusterState } = this.deps.replica
       const endpoint = type === "endpoint_up" && clusterState.of(tenant).findEndpoint(fields.endpoint ?? "")
       const network = endpoint && clusterState.networks.get(endpoint.networkId)
       if (network)
@@ -167,7 +165,7 @@ export class Capturer {
   }
 
   #logFailure(why: unknown): void {
-    this.#deps.log.warn("capture failed", { why: typeof why === "string" ? why : asOvlError(why).message })
+    this.deps.log.warn("capture failed", { why: typeof why === "string" ? why : asOvlError(why).message })
   }
 }
 

@@ -78,7 +78,6 @@ interface Entry {
 }
 
 export class Checker {
-  readonly #clock: Clock
   readonly #entries = new Map<string, Entry>()
   readonly #pools: Record<NonNullable<Check["pool"]>, Pool> = {
     members: { due: new Set(), running: 0, runningMax: PROBES_RUNNING_MAX },
@@ -87,8 +86,7 @@ export class Checker {
   readonly #turn: Timer
   readonly #counts = { passing: 0, failing: 0, skipped: 0 }
 
-  constructor(clock: Clock) {
-    this.#clock = clock
+  constructor(private readonly clock: Clock) {
     this.#turn = new Timer(clock, () => this.#startSome())
   }
 
@@ -124,8 +122,8 @@ export class Checker {
   }
 
   #add(check: Check): Entry {
-    const timer = new Timer(this.#clock, () => (entry.running ? entry.running.abort() : this.#enqueue(entry)))
-    const startingSince = check.startAfterMs === undefined ? this.#clock.monotonic() : null
+    const timer = new Timer(this.clock, () => (entry.running ? entry.running.abort() : this.#enqueue(entry)))
+    const startingSince = check.startAfterMs === undefined ? this.clock.monotonic() : null
     const pool = this.#pools[check.pool ?? "members"]
     const entry: Entry = { check, pool, listeners: new Set(), timer, running: null, last: null, startingSince }
     this.#entries.set(check.key, entry)
@@ -147,11 +145,11 @@ export class Checker {
   }
 
   #startSome(): void {
-    const end = this.#clock.monotonic() + TURN_MAX_MS
+    const end = this.clock.monotonic() + TURN_MAX_MS
     for (const pool of Object.values(this.#pools)) {
       for (const entry of pool.due) {
         if (pool.running >= pool.runningMax) break
-        if (this.#clock.monotonic() >= end) return this.#turn.set(0)
+        if (this.clock.monotonic() >= end) return this.#turn.set(0)
         void this.#run(entry)
       }
     }
@@ -159,7 +157,7 @@ export class Checker {
 
   async #run(entry: Entry): Promise<void> {
     const { check, timer, pool } = entry
-    const startedAt = this.#clock.monotonic()
+    const startedAt = this.clock.monotonic()
     pool.due.delete(entry)
     pool.running++
     entry.running = new AbortController()
@@ -182,8 +180,8 @@ export class Checker {
 
   #untilNextProbe(entry: Entry, startedAt: number): number {
     const ms = pauseMs(entry, startedAt)
-    if (this.#entries.size <= ALIGNED_CHECKS_MAX) return aligned(this.#clock, ms, startedAt)
-    return Math.max(0, startedAt + ms - this.#clock.monotonic())
+    if (this.#entries.size <= ALIGNED_CHECKS_MAX) return aligned(this.clock, ms, startedAt)
+    return Math.max(0, startedAt + ms - this.clock.monotonic())
   }
 }
 

@@ -18,7 +18,6 @@ export interface AcknowledgerOptions {
 }
 
 export class Acknowledger {
-  readonly #deps: AcknowledgerOptions
   readonly #retry: Timer
   /**
    * The pending report of the latest revision. A later report must wait for it, since a report covers all earlier
@@ -27,9 +26,8 @@ export class Acknowledger {
   #waiting: Promise<void> | null = null
   #revision = 0
 
-  constructor(options: AcknowledgerOptions) {
-    this.#deps = options
-    this.#retry = new Timer(options.clock, () => this.#report())
+  constructor(private readonly deps: AcknowledgerOptions) {
+    this.#retry = new Timer(deps.clock, () => this.#report())
   }
 
   /**
@@ -39,7 +37,7 @@ export class Acknowledger {
   applied(revision: number, needs: readonly (Promise<unknown> | null)[] = []): void {
     this.#retry.cancel()
     const earlier = [this.#waiting, ...needs].filter((each) => each !== null)
-    const pending = earlier.length > 0 ? Promise.all(earlier).then(this.#deps.pendingWork) : this.#deps.pendingWork()
+    const pending = earlier.length > 0 ? Promise.all(earlier).then(this.deps.pendingWork) : this.deps.pendingWork()
     if (pending === null) return this.#report(revision)
     const waiting = pending.then(() => {
       if (this.#waiting === waiting) this.#waiting = null
@@ -54,7 +52,7 @@ export class Acknowledger {
 
   #report(revision = this.#revision): void {
     this.#revision = revision
-    if (this.#deps.isInSync()) this.#deps.report(revision)
+    if (this.deps.isInSync()) this.deps.report(revision)
     else if (this.#waiting === null) this.#retry.set(RETRY_MS)
   }
 }

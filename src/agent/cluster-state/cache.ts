@@ -47,9 +47,7 @@ export interface ClusterStateCacheOptions extends Pick<AgentContext, "nodeId" | 
 }
 
 export class ClusterStateCache {
-  readonly #options: ClusterStateCacheOptions
   readonly #path: string
-  readonly #read: () => ClusterStateSnapshot | null
   readonly #writing: Job<void>
   #pauseMs = CLUSTER_STATE_CACHE_PAUSE_MS
   /** Whether the cluster state has changed since the last write. */
@@ -64,11 +62,12 @@ export class ClusterStateCache {
   #failure: unknown = null
 
   /** `read` returns the cluster state to write. */
-  constructor(options: ClusterStateCacheOptions, read: () => ClusterStateSnapshot | null) {
-    this.#options = options
+  constructor(
+    private readonly options: ClusterStateCacheOptions,
+    private readonly read: () => ClusterStateSnapshot | null,
+  ) {
     this.#path = options.stateFiles.pathOf(STATE_FILES.clusterState)
     this.#writing = new Job(() => this.#write(), { retry: { clock: options.clock, ms: CLUSTER_STATE_CACHE_PAUSE_MS } })
-    this.#read = read
   }
 
   /** The system's error of the last write, or null if that write succeeded. */
@@ -83,7 +82,7 @@ export class ClusterStateCache {
 
   /** Loads the saved cluster state. Returns null if no usable file exists, or if `isWanted` rejects its content. */
   load(isWanted: (known: ClusterStateSnapshot) => boolean = () => true): ClusterStateSnapshot | null {
-    const { stateFiles, clusterId, nodeId, log } = this.#options
+    const { stateFiles, clusterId, nodeId, log } = this.options
     const path = this.#path
     if (!statsOf(path)) return null
     const text = stateFiles.read(path, STATE_FILES.clusterState, () => readChecked(path))
@@ -139,7 +138,7 @@ export class ClusterStateCache {
     this.#lacksRestriction = false
     try {
       const file = await runInBackground(this.#serialise())
-      await this.#options.stateFiles.commitBeforeClusterState()
+      await this.options.stateFiles.commitBeforeClusterState()
       if (file !== null) await dataDisk.writeInBackground(replacement(this.#path, file, 0o600))
       this.#failure = null
       this.#keepsRemovedAccess = false
@@ -155,7 +154,7 @@ export class ClusterStateCache {
 
   /** Resolves to true if the file is gone. */
   async #delete(): Promise<boolean> {
-    const { log } = this.#options
+    const { log } = this.options
     try {
       await dataDisk.writeInBackground(removal(this.#path))
       log.warn("deleted the outdated copy of the cluster state; a boot needs a server until it is saved again")
@@ -169,9 +168,9 @@ export class ClusterStateCache {
 
   /** Builds the file's content from the current cluster state; null if the node has no cluster state yet. */
   *#serialise(): Steps<Buffer | null> {
-    const { clusterId, nodeId, clock } = this.#options
+    const { clusterId, nodeId, clock } = this.options
     const start = clock.monotonic()
-    const known = this.#read()
+    const known = this.read()
     if (known === null) return null
     const { revision, epoch, position, seenAtMs, networks, changes } = known
     const hash: Hash = createHash("sha256")
@@ -201,7 +200,7 @@ export class ClusterStateCache {
 
   #logFailure(error: unknown): void {
     if (this.#failure === null)
-      this.#options.log.warn("cannot save the copy of the cluster state", { why: asOvlError(error).message })
+      this.options.log.warn("cannot save the copy of the cluster state", { why: asOvlError(error).message })
     this.#failure = error
   }
 }

@@ -21,7 +21,6 @@ export interface ForeignRecordsOptions
 }
 
 export class ForeignRecords implements Component {
-  readonly #deps: ForeignRecordsOptions
   readonly #erasing: Job
   /**
    * The tenants to which this node was limited at the last snapshot; undefined without a limit. It is also undefined at
@@ -30,9 +29,8 @@ export class ForeignRecords implements Component {
   #tenants: string[] | undefined
   #failure: string | null = null
 
-  constructor(options: ForeignRecordsOptions) {
-    this.#deps = options
-    this.#erasing = new Job(() => this.#erase(), { retry: { clock: options.clock, ms: RETRY_MS } })
+  constructor(private readonly deps: ForeignRecordsOptions) {
+    this.#erasing = new Job(() => this.#erase(), { retry: { clock: deps.clock, ms: RETRY_MS } })
   }
 
   /** Erases the data of other tenants. Resolves with the reason if something is left, else with null. */
@@ -62,11 +60,11 @@ export class ForeignRecords implements Component {
   }
 
   #ownTenants(): string[] | undefined {
-    return this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.tenants
+    return this.deps.clusterState.nodes.get(this.deps.nodeId)?.tenants
   }
 
   async #erase(): Promise<JobResult> {
-    const { synced, components, events, log } = this.#deps
+    const { synced, components, events, log } = this.deps
     await synced
     if (this.#erasing.isClosed) return "done"
     const results = this.#ownTenants() ? await Promise.allSettled(components.erasers().map(eraseOnDisk)) : []

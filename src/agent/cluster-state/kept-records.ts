@@ -20,7 +20,6 @@ export class KeptRecords {
   readonly networks = new Map<string, NetworkRecord>()
   /** The tenants of the kept networks. */
   readonly tenants = new Map<string, TenantRecord>()
-  readonly #deps: KeptRecordsOptions
   /** The cluster's versions of this node's kept endpoints. */
   readonly #stored = new Map<string, EndpointRecord>()
   /**
@@ -29,12 +28,10 @@ export class KeptRecords {
    */
   readonly #hidden = new Map<string, EndpointRecord>()
 
-  constructor(options: KeptRecordsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: KeptRecordsOptions) {}
 
   isOwn({ nodeId }: EndpointRecord): boolean {
-    return nodeId === this.#deps.nodeId
+    return nodeId === this.deps.nodeId
   }
 
   /**
@@ -73,7 +70,7 @@ export class KeptRecords {
   settle(id: string): void {
     const stored = this.#stored.get(id)
     this.#forget([{ id }])
-    this.#deps.amend([...(stored ? [presenceOf(stored)] : []), ...this.#reveal()])
+    this.deps.amend([...(stored ? [presenceOf(stored)] : []), ...this.#reveal()])
   }
 
   /** Removes kept endpoints from the cluster state, and the kept networks and tenants that no kept endpoint uses. */
@@ -89,7 +86,7 @@ export class KeptRecords {
       this.tenants.delete(id)
       changes.push({ type: "tenant", id, value: null })
     }
-    this.#deps.amend(changes)
+    this.deps.amend(changes)
   }
 
   /**
@@ -97,7 +94,7 @@ export class KeptRecords {
    * reason, not because the cluster has lost them.
    */
   #forgetForeignTenants({ changes }: ChangeBatch): void {
-    const self = changes.find(({ id }) => id === this.#deps.nodeId)
+    const self = changes.find(({ id }) => id === this.deps.nodeId)
     if (self?.type !== "node" || !self.value) return
     for (const { id, tenant } of this.networks.values()) if (!mayServe(self.value, tenant)) this.networks.delete(id)
     for (const { id, name } of this.tenants.values()) if (!mayServe(self.value, name)) this.tenants.delete(id)
@@ -131,7 +128,7 @@ export class KeptRecords {
     // A new endpoint with the same address or MAC shows that the kept endpoint of another node is gone.
     if (!isSnapshot && !wasHidden && !conflicts.some((each) => this.isOwn(each)))
       return [...this.#forget(conflicts), change]
-    if (this.isOwn(value)) this.#deps.withdraw([id])
+    if (this.isOwn(value)) this.deps.withdraw([id])
     else this.#hidden.set(id, value)
     return []
   }

@@ -68,17 +68,15 @@ export interface LossReporterOptions extends Pick<AgentContext, "nodeId" | "clus
 }
 
 export class LossReporter implements Component {
-  readonly #deps: LossReporterOptions
   readonly #file: StateFile<Loss>
   readonly #reporting: Job
   #loss: Loss | null
 
-  constructor(options: LossReporterOptions) {
-    this.#deps = options
-    this.#file = options.stateFiles.open(STATE_FILES.lostChanges, lossSchema, { content: () => this.#loss })
-    this.#reporting = new Job(() => this.#report(), { retry: { clock: options.clock, ms: LOSS_RETRY_MS } })
+  constructor(private readonly deps: LossReporterOptions) {
+    this.#file = deps.stateFiles.open(STATE_FILES.lostChanges, lossSchema, { content: () => this.#loss })
+    this.#reporting = new Job(() => this.#report(), { retry: { clock: deps.clock, ms: LOSS_RETRY_MS } })
     const saved = this.#file.load()
-    this.#loss = saved?.clusterId === options.clusterId ? saved : null
+    this.#loss = saved?.clusterId === deps.clusterId ? saved : null
   }
 
   /**
@@ -88,7 +86,7 @@ export class LossReporter implements Component {
    * servers, or because this node was behind.
    */
   begin(seen: ClusterState, seenAtMs: number, snapshot: ChangeBatch, isAfterRecovery = false): ChangeBatch {
-    const { clusterId, clock, log } = this.#deps
+    const { clusterId, clock, log } = this.deps
     const histories = historiesOf(seen, seenAtMs, snapshot)
     const { present } = histories
     const reopened = new Set(reopenedNetworks(histories).map(({ id }) => id))
@@ -132,7 +130,7 @@ export class LossReporter implements Component {
 
   /** Reports the access that a restore opens. The restored server cannot name it from the backup. */
   warnOfOpened(seen: ClusterState, seenAtMs: number, snapshot: ChangeBatch): void {
-    const { clusterId, clock, log } = this.#deps
+    const { clusterId, clock, log } = this.deps
     const differences = openingsOf(historiesOf(seen, seenAtMs, snapshot))
     if (differences.length === 0) return
     log.warn("the restore has opened access", {
@@ -165,7 +163,7 @@ export class LossReporter implements Component {
   problems(): Problem[] {
     if (this.#loss === null) return []
     const { time, isEtcd, isAfterRecovery, isAfterRestore, differences } = this.#loss
-    const report = { node: this.#deps.nodeName, isLimited: false, isAfterRecovery, isAfterRestore, differences }
+    const report = { node: this.deps.nodeName, isLimited: false, isAfterRecovery, isAfterRestore, differences }
     return [lostChangesProblem({ time, reports: [report] }, isEtcd)]
   }
 
@@ -174,7 +172,7 @@ export class LossReporter implements Component {
   }
 
   async #report(): Promise<JobResult> {
-    const { nodeId, cluster, log } = this.#deps
+    const { nodeId, cluster, log } = this.deps
     const loss = this.#loss
     if (loss === null) return "done"
     const { isAfterRecovery, isAfterRestore } = loss
@@ -200,7 +198,7 @@ export class LossReporter implements Component {
   async #closeAgain(loss: Loss): Promise<boolean> {
     const hasLimited = loss.limited.length > 0
     await this.#limitServices(loss)
-    const due = loss.closed.filter(({ id }) => !this.#deps.isRestoring(id))
+    const due = loss.closed.filter(({ id }) => !this.deps.isRestoring(id))
     for (const network of due) {
       const outcomes = [await this.#secureNetwork(network), await this.#closeNetwork(network)]
       loss.differences = [...outcomes.filter((each) => each !== null), ...loss.differences].slice(0, DIFFERENCES_MAX)
@@ -209,13 +207,13 @@ export class LossReporter implements Component {
     }
     // Reload the cluster state: it still has the closed networks and rules that `begin` put into the snapshot, even if
     // the cluster has refused them.
-    if ((hasLimited || due.length > 0) && !this.#reporting.isClosed) this.#deps.reload()
+    if ((hasLimited || due.length > 0) && !this.#reporting.isClosed) this.deps.reload()
     return loss.closed.length === 0
   }
 
   async #limitServices(loss: Loss): Promise<void> {
     for (const { id, name, publishFrom } of loss.limited) {
-      const refusal = await refusalOf(this.#deps.cluster.updateService({ id, publishFrom }))
+      const refusal = await refusalOf(this.deps.cluster.updateService({ id, publishFrom }))
       const outcome = refusal ? `could not get its --publish-from back (${refusal})` : "has its --publish-from again"
       loss.differences = [`service ${name} ${outcome}`, ...loss.differences].slice(0, DIFFERENCES_MAX)
       loss.limited = loss.limited.filter((each) => each.id !== id)
@@ -226,13 +224,13 @@ export class LossReporter implements Component {
   /** Makes one network secure again. Returns the outcome for the operator; null if the network has not lost that. */
   async #secureNetwork({ id, name, isSecure }: Loss["closed"][number]): Promise<string | null> {
     if (!isSecure) return null
-    const refusal = await refusalOf(this.#deps.cluster.updateNetwork({ id, secure: true }))
+    const refusal = await refusalOf(this.deps.cluster.updateNetwork({ id, secure: true }))
     return `network ${name} ${refusal ? `is unencrypted and could not be made secure again (${refusal})` : "is secure again"}`
   }
 
   /** Closes one network again, with its rules. Returns the outcome for the operator; null if it was open or stays lost. */
   async #closeNetwork({ id, name, rules, settings }: Loss["closed"][number]): Promise<string | null> {
-    const { cluster } = this.#deps
+    const { cluster } = this.deps
     if (!enforcesRules(settings) && !settings.closedEgress) return null
     let ruleRefusal: string | null = null
     // The rules come first, so that no allowed connection is cut.

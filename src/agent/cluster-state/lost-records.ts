@@ -35,12 +35,10 @@ export interface LostRecordsOptions extends Pick<AgentContext, "nodeId" | "clock
 }
 
 export class LostRecords {
-  readonly #deps: LostRecordsOptions
   readonly #expiry: Timer
 
-  constructor(options: LostRecordsOptions) {
-    const { kept, clock } = options
-    this.#deps = options
+  constructor(private readonly deps: LostRecordsOptions) {
+    const { kept, clock } = deps
     this.#expiry = new Timer(clock, () => kept.drop([...kept.endpoints.values()].filter((each) => !kept.isOwn(each))))
   }
 
@@ -49,7 +47,7 @@ export class LostRecords {
    * state, to which `snapshot` is applied next.
    */
   begin(before: ClusterState, snapshot: ChangeBatch, cause: Cause = "restore"): void {
-    const { nodeId, kept, unreported, isCreating, withdraw, log } = this.#deps
+    const { nodeId, kept, unreported, isCreating, withdraw, log } = this.deps
     const known = new Set(snapshot.changes.map(({ id }) => id))
     const awaited = new Set(snapshot.changes.flatMap((change) => (isAwaited(change, cause) ? change.id : [])))
     const older = snapshot.changes.flatMap((change) =>

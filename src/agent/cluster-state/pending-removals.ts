@@ -38,7 +38,6 @@ export interface PendingRemovalsOptions extends Pick<AgentContext, "clusterId" |
 }
 
 export class PendingRemovals {
-  readonly #options: PendingRemovalsOptions
   readonly #entries = new Map<string, PendingRemoval>()
   /** Ids of endpoints that the cluster has removed, and that the saved cluster state may still have. */
   readonly #unsaved = new Set<string>()
@@ -48,8 +47,7 @@ export class PendingRemovals {
   readonly #sending: Job
   #warned = false
 
-  constructor(options: PendingRemovalsOptions) {
-    this.#options = options
+  constructor(private readonly options: PendingRemovalsOptions) {
     this.#sending = new Job(() => this.#sendAll(), { retry: { clock: options.clock, ms: REMOVALS_RETRY_MS } })
     const { stateFiles, clusterId } = options
     const content = () => ({ format: 1 as const, clusterId, ids: [...this.#entries.keys(), ...this.#unsaved] })
@@ -86,7 +84,7 @@ export class PendingRemovals {
       throw new OvlError("withdrawals_full", `too many removed endpoints wait for a server: ${this.#entries.size}`, {
         hint: "wait until a server answers: ovl status",
       })
-    const settledAt = this.#options.clock.monotonic() + delayMs
+    const settledAt = this.options.clock.monotonic() + delayMs
     for (const id of added) this.#entries.set(id, { settledAt, removedAt: null })
     try {
       if (needsDisk) this.#file.save()
@@ -112,7 +110,7 @@ export class PendingRemovals {
     for (const [id, { removedAt }] of this.#entries) if (removedAt !== null && removedAt <= revision) complete.push(id)
     if (complete.length === 0) return
     for (const id of complete) this.#entries.delete(id)
-    if (this.#options.cache) void this.keepUntilSaved(complete)
+    if (this.options.cache) void this.keepUntilSaved(complete)
     else this.#file.changed()
   }
 
@@ -122,7 +120,7 @@ export class PendingRemovals {
    * back. Never rejects.
    */
   async keepUntilSaved(ids: readonly string[]): Promise<void> {
-    const { cache } = this.#options
+    const { cache } = this.options
     if (!cache) return
     for (const id of ids) this.#unsaved.add(id)
     cache.changed(() => {
@@ -139,7 +137,7 @@ export class PendingRemovals {
    * restart can bring them back only if a new namespace gets the same path.
    */
   namespacesEnded(endpoints: readonly Pick<EndpointRecord, "id" | "netns">[]): void {
-    const { cache } = this.#options
+    const { cache } = this.options
     if (!cache) return
     for (const { id, netns } of endpoints) {
       if (!netns) continue
@@ -153,7 +151,7 @@ export class PendingRemovals {
 
   /** Resolves when no restart can put an ended endpoint into a new namespace at `netns`. Never rejects. */
   async forgetPredecessors(netns: string | null): Promise<void> {
-    if (netns && this.#ended.has(netns)) await this.#options.cache?.commit({ restricts: true })
+    if (netns && this.#ended.has(netns)) await this.options.cache?.commit({ restricts: true })
   }
 
   close(): void {
@@ -162,24 +160,24 @@ export class PendingRemovals {
   }
 
   async #sendAll(): Promise<JobResult> {
-    const now = this.#options.clock.monotonic()
+    const now = this.options.clock.monotonic()
     const due = [...this.#entries].filter(([, each]) => each.removedAt === null)
     let removed = 0
     try {
       for (let start = 0; start < due.length; start += ENDPOINTS_PER_CALL_MAX) {
         const chunk = due.slice(start, start + ENDPOINTS_PER_CALL_MAX)
-        const { revision } = await this.#options.cluster.removeEndpoints(chunk.map(([id]) => id))
+        const { revision } = await this.options.cluster.removeEndpoints(chunk.map(([id]) => id))
         for (const [, each] of chunk) {
           if (each.settledAt > now) continue
           each.removedAt = revision
           removed++
         }
       }
-      if (removed > 0) this.#options.log.info("reported removed endpoints", { count: removed })
+      if (removed > 0) this.options.log.info("reported removed endpoints", { count: removed })
       this.#warned = false
     } catch (error) {
       if (!this.#warned)
-        this.#options.log.warn("cannot report removed endpoints, will retry", { why: asOvlError(error).message })
+        this.options.log.warn("cannot report removed endpoints, will retry", { why: asOvlError(error).message })
       this.#warned = true
     }
     return this.#entries.values().some((each) => each.removedAt === null) ? "again" : "done"

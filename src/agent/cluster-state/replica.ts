@@ -79,7 +79,6 @@ export class ClusterStateReplica {
   readonly synced: Promise<void>
   /** Resolves when `synced` does, or when no server answers and the cluster state from the disk must be used. */
   readonly usable: Promise<void>
-  readonly #options: ClusterStateReplicaOptions
   readonly #synced = Promise.withResolvers<void>()
   readonly #givenUp = Promise.withResolvers<void>()
   #follower: ClusterStateSubscription | null = null
@@ -106,8 +105,7 @@ export class ClusterStateReplica {
   #seenAtMs: number | undefined
   readonly #waiters: ClusterStateWaiters
 
-  constructor(options: ClusterStateReplicaOptions) {
-    this.#options = options
+  constructor(private readonly options: ClusterStateReplicaOptions) {
     this.#retryTimer = new Timer(options.clock, () => this.#restartStream())
     this.#narrowing = new Timer(options.clock, () => this.#narrow())
     this.#waiters = new ClusterStateWaiters(options.clock)
@@ -144,11 +142,11 @@ export class ClusterStateReplica {
     const { revision, networks, epoch } = known
     const batch = this.#withLocalChanges({ revision, snapshot: true, changes: known.changes })
     this.clusterState.apply(batch)
-    this.#covered = this.#options.clientId === null || networks === null ? null : new Set(networks)
+    this.#covered = this.options.clientId === null || networks === null ? null : new Set(networks)
     this.#epoch = epoch
     this.#position = known.position
     this.#seenAtMs = known.seenAtMs
-    this.#options.onBatch(batch, "disk")
+    this.options.onBatch(batch, "disk")
   }
 
   /** Returns the cluster state for the cache on disk; null while it is empty. */
@@ -175,7 +173,7 @@ export class ClusterStateReplica {
     await this.#waiters.wait({ isDone, failuresAllowed: Number.POSITIVE_INFINITY }, REPLICA_WAIT_MS, () =>
       replicaBehind(revision, this.clusterState.revision),
     )
-    await this.#options.pendingWork()
+    await this.options.pendingWork()
   }
 
   /**
@@ -184,7 +182,7 @@ export class ClusterStateReplica {
    * (unavailable).
    */
   async holdNetworks(networkIds: readonly string[]): Promise<() => void> {
-    if (this.#options.clientId === null) return () => {}
+    if (this.options.clientId === null) return () => {}
     for (const id of networkIds) this.#holds.set(id, (this.#holds.get(id) ?? 0) + 1)
     const isCovered = () => networkIds.every((id) => this.covers(id))
     try {
@@ -210,7 +208,7 @@ export class ClusterStateReplica {
   async completeClusterState(networkIds: readonly string[] | null): Promise<ClusterState> {
     if ([...(networkIds ?? this.clusterState.networks.keys())].every((id) => this.covers(id))) return this.clusterState
     const late = () => this.#lastError ?? noServer()
-    return readClusterState({ ...this.#options, networkIds, late, adjust: (batch) => this.#withoutWithdrawn(batch) })
+    return readClusterState({ ...this.options, networkIds, late, adjust: (batch) => this.#withoutWithdrawn(batch) })
   }
 
   /** Removes withdrawn endpoints from this node's cluster state, before the cluster removes them. */
@@ -224,16 +222,16 @@ export class ClusterStateReplica {
   amend(changes: Change[]): void {
     if (changes.length === 0) return
     this.clusterState.applyUnversioned(changes)
-    this.#options.onBatch({ revision: this.clusterState.revision, snapshot: false, changes }, "here")
+    this.options.onBatch({ revision: this.clusterState.revision, snapshot: false, changes }, "here")
   }
 
   #follow(from: Start = "revision"): void {
     const interest = this.#interest()
     this.#requested = interest ? new Set(interest.networks) : null
-    this.#requestedEpoch = this.#options.epoch()
+    this.#requestedEpoch = this.options.epoch()
     const sameEpoch = this.#epoch === null || this.#epoch === this.#requestedEpoch
     const complete = interest !== undefined || this.#covered === null
-    this.#follower = this.#options.cluster.follow(
+    this.#follower = this.options.cluster.follow(
       sameEpoch && complete && from === "revision" ? this.clusterState.revision : 0,
       (batch) => this.#receive(batch),
       (error) => this.#retry(error),
@@ -257,13 +255,13 @@ export class ClusterStateReplica {
   }
 
   #followsAll(): boolean {
-    const { clientId } = this.#options
+    const { clientId } = this.options
     return clientId === null || Boolean(this.clusterState.nodes.get(clientId)?.stock?.share)
   }
 
   /** Networks that this node has endpoints or reservations on, or is attaching to. */
   #neededNetworks(): Set<string> {
-    return new Set([...this.#ownNetworks(), ...this.#holds.keys(), ...this.#options.alsoNeeded()])
+    return new Set([...this.#ownNetworks(), ...this.#holds.keys(), ...this.options.alsoNeeded()])
   }
 
   /**
@@ -271,7 +269,7 @@ export class ClusterStateReplica {
    */
   #ownNetworks(): string[] {
     return [
-      ...this.clusterState.indexOfNode(this.#options.clientId ?? "").byNetwork.keys(),
+      ...this.clusterState.indexOfNode(this.options.clientId ?? "").byNetwork.keys(),
       ...this.clusterState.publishedNetworks(),
     ]
   }
@@ -287,7 +285,7 @@ export class ClusterStateReplica {
     if (received.opening && !this.#isSameEpoch(received)) return this.#restartStream()
     const checked = this.#keepWhatIsLost(received, epochBefore)
     if (received.opening || received.position) this.#position = received.position
-    this.#seenAtMs = this.#options.clock.now()
+    this.#seenAtMs = this.options.clock.now()
     const batch = this.#withLocalChanges(this.#withMissedRemovals(checked))
     const { opening } = batch
     if (opening) {
@@ -297,7 +295,7 @@ export class ClusterStateReplica {
     // Endpoints of newly followed networks belong to the revision that is already known.
     if (opening && !batch.snapshot) this.clusterState.applyUnversioned(batch.changes)
     this.clusterState.apply(batch)
-    this.#options.onBatch(batch, "cluster")
+    this.options.onBatch(batch, "cluster")
     const misses = this.#hasUnfollowedNetwork()
     if (!misses && this.clusterState.revision >= this.#head) this.#synced.resolve()
     this.#waiters.check()
@@ -317,7 +315,7 @@ export class ClusterStateReplica {
    * which closed networks stay closed, except after a restore.
    */
   #keepWhatIsLost(batch: ChangeBatch, epochBefore: number | null): ChangeBatch {
-    const { lostRecords, lossReporter, clock } = this.#options
+    const { lostRecords, lossReporter, clock } = this.options
     const seenAtMs = this.#seenAtMs ?? clock.now()
     if (batch.snapshot && epochBefore !== null && epochBefore >= 0 && epochBefore !== this.#epoch) {
       lostRecords?.begin(this.clusterState, batch)
@@ -344,7 +342,7 @@ export class ClusterStateReplica {
     if (batch.snapshot || !batch.opening?.networks) return batch
     const listed = new Set(batch.changes.map(({ id }) => id))
     const known = this.clusterState.changesOn(batch.opening.networks.filter((id) => !this.covers(id)))
-    const removals = known.filter(({ id }) => !listed.has(id) && !this.#options.kept?.endpoints.has(id)).map(removalOf)
+    const removals = known.filter(({ id }) => !listed.has(id) && !this.options.kept?.endpoints.has(id)).map(removalOf)
     return { ...batch, changes: [...removals, ...batch.changes] }
   }
 
@@ -366,7 +364,7 @@ export class ClusterStateReplica {
    * stream was opened, which makes the known revision invalid.
    */
   #isSameEpoch(opening: ChangeBatch): boolean {
-    const epoch = this.#options.epoch()
+    const epoch = this.options.epoch()
     if (epoch !== this.#requestedEpoch && !opening.snapshot) return false
     this.#epoch = epoch
     return true
@@ -374,22 +372,22 @@ export class ClusterStateReplica {
 
   #retry(error: OvlError): void {
     if (this.#closed) return
-    if (this.following) this.#options.log.warn("change stream disconnected", { why: error.message })
+    if (this.following) this.options.log.warn("change stream disconnected", { why: error.message })
     this.following = false
     this.#lastError = error
     this.#follower = null
-    this.#retryTimer.set(retryDelayMs(this.#failures++, this.clusterState.nodes.size, this.#options.clientId ?? ""))
+    this.#retryTimer.set(retryDelayMs(this.#failures++, this.clusterState.nodes.size, this.options.clientId ?? ""))
     this.#waiters.streamFailed(error)
     if (this.clusterState.revision > 0) this.#givenUp.resolve()
   }
 
   #withLocalChanges(received: ChangeBatch): ChangeBatch {
     const batch = this.#withoutWithdrawn(received)
-    return this.#options.kept?.complete(batch) ?? batch
+    return this.options.kept?.complete(batch) ?? batch
   }
 
   #withoutWithdrawn(batch: ChangeBatch): ChangeBatch {
-    const { isWithdrawn } = this.#options
+    const { isWithdrawn } = this.options
     const unwanted = (change: Change) => change.type === "endpoint" && change.value !== null && isWithdrawn(change.id)
     if (!batch.changes.some(unwanted)) return batch
     return { ...batch, changes: batch.changes.filter((change) => !unwanted(change)) }

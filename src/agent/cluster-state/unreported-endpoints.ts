@@ -76,24 +76,22 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
 }
 
 export class UnreportedEndpoints {
-  readonly #deps: UnreportedEndpointsOptions
   readonly #file: StateFile<Saved>
   readonly #reporting: Job
   /** For each endpoint, the monotonic time at which the cluster first said that its name or address is taken. */
   readonly #takenSince = new WeakMap<EndpointRecord, number>()
   #isSynced = false
 
-  constructor(options: UnreportedEndpointsOptions) {
-    this.#deps = options
-    this.#file = options.stateFiles.open(STATE_FILES.unreported, unreportedFileSchema, {
+  constructor(private readonly deps: UnreportedEndpointsOptions) {
+    this.#file = deps.stateFiles.open(STATE_FILES.unreported, unreportedFileSchema, {
       content: () => this.#saved(this.own()),
     })
-    this.#reporting = new Job(() => this.#reportAll(), { retry: { clock: options.clock, ms: REPORT_RETRY_MS } })
+    this.#reporting = new Job(() => this.#reportAll(), { retry: { clock: deps.clock, ms: REPORT_RETRY_MS } })
     const file = this.#file.load()
-    if (file?.clusterId !== options.clusterId) return
-    for (const each of file.endpoints) options.kept.endpoints.set(each.id, each)
-    for (const each of file.networks) options.kept.networks.set(each.id, each)
-    for (const each of file.tenants ?? []) options.kept.tenants.set(each.id, each)
+    if (file?.clusterId !== deps.clusterId) return
+    for (const each of file.endpoints) deps.kept.endpoints.set(each.id, each)
+    for (const each of file.networks) deps.kept.networks.set(each.id, each)
+    for (const each of file.tenants ?? []) deps.kept.tenants.set(each.id, each)
   }
 
   /**
@@ -105,7 +103,7 @@ export class UnreportedEndpoints {
   }
 
   has(id: string): boolean {
-    return this.#deps.kept.endpoints.has(id)
+    return this.deps.kept.endpoints.has(id)
   }
 
   /**
@@ -113,7 +111,7 @@ export class UnreportedEndpoints {
    * nothing has changed.
    */
   put(endpoint: EndpointRecord): void {
-    const { kept, amend } = this.#deps
+    const { kept, amend } = this.deps
     this.#file.save(this.#saved([...this.own().filter(({ id }) => id !== endpoint.id), endpoint]))
     // Move the endpoint to the end: reports follow the map's order, and an earlier change may have freed the name.
     kept.endpoints.delete(endpoint.id)
@@ -126,7 +124,7 @@ export class UnreportedEndpoints {
   forget(ids: readonly string[]): void {
     const known = ids.filter((id) => this.has(id))
     if (known.length === 0) return
-    this.#deps.kept.drop(known.map((id) => ({ id })))
+    this.deps.kept.drop(known.map((id) => ({ id })))
     this.#file.changed()
   }
 
@@ -156,7 +154,7 @@ export class UnreportedEndpoints {
       const hint = "ovl reports them when a server answers"
       return newProblem("endpoints_unreported", { message, hint, tenant })
     })
-    return [...unreported, ...this.#deps.refusals.problems()]
+    return [...unreported, ...this.deps.refusals.problems()]
   }
 
   close(): void {
@@ -165,7 +163,7 @@ export class UnreportedEndpoints {
 
   /** Returns this node's unreported endpoints. */
   own(): EndpointRecord[] {
-    const { kept } = this.#deps
+    const { kept } = this.deps
     return [...kept.endpoints.values()].filter((each) => kept.isOwn(each))
   }
 
@@ -178,7 +176,7 @@ export class UnreportedEndpoints {
     const waiting = Map.groupBy(own, workloadKeyOf)
     const byStoredName = new Map<string, string>()
     for (const endpoint of own) {
-      const stored = this.#deps.kept.storedVersion(endpoint.id)
+      const stored = this.deps.kept.storedVersion(endpoint.id)
       if (stored) byStoredName.set(workloadKeyOf(stored), workloadKeyOf(endpoint))
     }
     const take = (key: string | undefined): EndpointRecord[][] => {
@@ -193,14 +191,14 @@ export class UnreportedEndpoints {
   /** Reports all unreported endpoints, with the endpoints of each workload together. Never rejects. */
   async #reportAll(): Promise<JobResult> {
     // Send the removals first: the former endpoint of a restarted container still has its name and address.
-    if (this.#isSynced) await this.#deps.pendingRemovals.send()
+    if (this.#isSynced) await this.deps.pendingRemovals.send()
     for (const endpoints of this.#isSynced ? this.#inOrderOfReport() : []) {
       const refusal = await this.#report(endpoints)
-      if (refusal === null) await this.#deps.onReported(endpoints)
+      if (refusal === null) await this.deps.onReported(endpoints)
       if (this.#reporting.isClosed) return "done"
       if (refusal?.error.kind === "unavailable") break
-      const unchanged = endpoints.filter((each) => this.#deps.kept.endpoints.get(each.id) === each)
-      if (refusal === null) for (const { id } of unchanged) this.#deps.kept.settle(id)
+      const unchanged = endpoints.filter((each) => this.deps.kept.endpoints.get(each.id) === each)
+      if (refusal === null) for (const { id } of unchanged) this.deps.kept.settle(id)
       else if (unchanged.length === endpoints.length) this.#refused(endpoints, refusal)
       this.#file.changed()
     }
@@ -211,7 +209,7 @@ export class UnreportedEndpoints {
 
   /** Reports one workload's endpoints. Resolves with the refusal, or with null if all were accepted. Never rejects. */
   async #report(endpoints: EndpointRecord[]): Promise<Refusal | null> {
-    const { cluster, kept } = this.#deps
+    const { cluster, kept } = this.deps
     const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS
     for (const [id, refused] of Map.groupBy(endpoints, ({ networkId }) => networkId)) {
       const network = kept.networks.get(id)
@@ -245,7 +243,7 @@ export class UnreportedEndpoints {
 
   async #create(kept: EndpointRecord, takesOver: boolean): Promise<"created" | "updated"> {
     const endpoint = this.#reportable(kept)
-    const { cluster, waitForRevision } = this.#deps
+    const { cluster, waitForRevision } = this.deps
     const spec = {
       ...specOf(endpoint),
       ...(takesOver && { takeOver: endpoint.workload }),
@@ -270,7 +268,7 @@ export class UnreportedEndpoints {
    * Reports the names of the endpoints that this node can rename without a server. Stops at the first error.
    */
   async #reportNames(endpoints: EndpointRecord[]): Promise<Refusal[]> {
-    const { cluster, waitForRevision } = this.#deps
+    const { cluster, waitForRevision } = this.deps
     const renamable = endpoints.filter((each) => kindOf(each) === "container" || yieldedNameOf(each))
     for (const endpoint of renamable.sort((a, b) => Number(hasOwnName(b)) - Number(hasOwnName(a)))) {
       const { id, workload, aliases = [], moreAliases, owner } = endpoint
@@ -283,23 +281,23 @@ export class UnreportedEndpoints {
 
   #reportable(endpoint: EndpointRecord): EndpointRecord {
     const { identity, ...rest } = endpoint
-    return identity && !this.#deps.isUpgraded() ? rest : endpoint
+    return identity && !this.deps.isUpgraded() ? rest : endpoint
   }
 
   #errorOf(send: () => Promise<unknown>): Promise<OvlError | null> {
-    return this.#deps.contact.call(send).then(() => null, asOvlError)
+    return this.deps.contact.call(send).then(() => null, asOvlError)
   }
 
   #refused(endpoints: EndpointRecord[], { error, refused }: Refusal): void {
     const { code, message: why } = error
-    const { kept, clock, log } = this.#deps
+    const { kept, clock, log } = this.deps
     const first = endpoints[0]!
     // Just retry: the cluster's older state may lack this node's tunnel too, which is being reported meanwhile.
     if (code === "tunnel_missing") return
     if (code === "name_taken" && this.#yieldsName(first)) {
       const free = first.workload.slice(0, NAME_MAX_CHARS - suffixOf(first).length) + suffixOf(first)
       for (const each of endpoints) kept.endpoints.set(each.id, renamedTo(each, free))
-      return this.#deps.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
+      return this.deps.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
     }
     for (const each of endpoints) this.#takenSince.getOrInsert(each, clock.monotonic())
     // These refusals may be temporary. A limited node may not restore its network or exceed its quota, but another node
@@ -311,9 +309,9 @@ export class UnreportedEndpoints {
       endpoints: refused.map(({ name }) => name).join(", "),
       why,
     })
-    this.#deps.refusals.add(refused, why)
+    this.deps.refusals.add(refused, why)
     // Also remove the endpoints from the cluster, which may have an older version of them.
-    tryOr(null, () => this.#deps.pendingRemovals.add(refused.map(({ id }) => id)))
+    tryOr(null, () => this.deps.pendingRemovals.add(refused.map(({ id }) => id)))
     kept.drop(refused)
   }
 
@@ -327,7 +325,7 @@ export class UnreportedEndpoints {
   }
 
   #takenForMs(endpoint: EndpointRecord): number {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     return now - (this.#takenSince.get(endpoint) ?? now)
   }
 
@@ -337,7 +335,7 @@ export class UnreportedEndpoints {
   }
 
   #saved(endpoints: EndpointRecord[]): Saved | null {
-    const { clusterId, kept } = this.#deps
+    const { clusterId, kept } = this.deps
     if (endpoints.length === 0) return null
     const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))
     return { clusterId, endpoints, networks, tenants: [...kept.tenants.values()] }

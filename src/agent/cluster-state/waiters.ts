@@ -15,19 +15,16 @@ interface Waiter extends Condition {
 
 /** The callers that wait until the cluster state fulfils a condition. */
 export class ClusterStateWaiters {
-  readonly #clock: Clock
   readonly #waiters = new Set<Waiter>()
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   /** Resolves when `isDone` is true. Rejects with `late()` after `timeoutMs`, or with a failure of the stream. */
   wait(condition: Condition, timeoutMs: number, late: () => OvlError): Promise<void> {
     if (condition.isDone()) return Promise.resolve()
     return new Promise((resolve, reject) => {
       const waiter: Waiter = { ...condition, resolve, reject, cancel: () => {} }
-      waiter.cancel = this.#clock.after(timeoutMs, () => this.#settle(waiter, late()))
+      waiter.cancel = this.clock.after(timeoutMs, () => this.#settle(waiter, late()))
       this.#waiters.add(waiter)
     })
   }

@@ -133,14 +133,13 @@ function descriptorOf(socket: object): number {
  */
 class LeaseRenewal {
   readonly timer: Timer
-  readonly #clock: Clock
-  readonly #send: () => void
   #onLapsed = () => {}
   #renewedAt = 0
 
-  constructor(clock: Clock, send: () => void) {
-    this.#clock = clock
-    this.#send = send
+  constructor(
+    private readonly clock: Clock,
+    private readonly send: () => void,
+  ) {
     this.timer = new Timer(clock, () => {
       const hasLapsed = clock.monotonic() - this.#renewedAt >= LISTENER_LEASE_MS
       this.#renew()
@@ -154,25 +153,22 @@ class LeaseRenewal {
   }
 
   #renew(): void {
-    this.#renewedAt = this.#clock.monotonic()
+    this.#renewedAt = this.clock.monotonic()
     // Errors are ignored, because a firewall in the namespace may refuse the datagram.
-    tryOr(undefined, this.#send)
-    this.timer.set(aligned(this.#clock, LISTENER_RENEWAL_MS))
+    tryOr(undefined, this.send)
+    this.timer.set(aligned(this.clock, LISTENER_RENEWAL_MS))
   }
 }
 
 /** Limits queries per client address and window, so that one client cannot occupy the daemon. */
 class RateLimit {
-  readonly #clock: Clock
   readonly #counts = new Map<string, number>()
   #until = 0
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   admits(address: string): boolean {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     if (now >= this.#until) {
       this.#until = now + RATE_WINDOW_MS
       this.#counts.clear()

@@ -31,19 +31,17 @@ export interface Lookup {
 }
 
 export class EgressLookups implements Component {
-  readonly #deps: EgressLookupsOptions
   readonly #noise: SearchNoise
   #failure: { workload: EdgeWorkload; name: string; why: string; at: number } | null = null
   /** Is called for each refused lookup, and for each lookup of a recorded workload that has found a record. */
   onLookup: (workload: EdgeWorkload, name: string, verdict: Verdict) => void = () => {}
 
-  constructor(options: EgressLookupsOptions) {
-    this.#deps = options
-    this.#noise = new SearchNoise(options.clock, options.searchDomains)
+  constructor(private readonly deps: EgressLookupsOptions) {
+    this.#noise = new SearchNoise(deps.clock, deps.searchDomains)
   }
 
   isClosed(endpointIds: readonly string[]): boolean {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     const workload = this.#workloadOf(endpointIds)
     if (workload) return workload.policy.isClosed
     const endpoints = endpointIds.flatMap((id) => clusterState.endpoints.get(id) ?? [])
@@ -52,7 +50,7 @@ export class EgressLookups implements Component {
 
   /** Returns a limited wait if a rule may be about to allow the name, and otherwise null. Await it before `judge`. */
   whenDecided(lookup: Lookup): Promise<void> | null {
-    return this.#isUndecided(lookup) ? this.#deps.pendingRules.wait(lookup.endpointIds) : null
+    return this.#isUndecided(lookup) ? this.deps.pendingRules.wait(lookup.endpointIds) : null
   }
 
   /** Returns the answer to a query that must reach no resolver, or else the query to forward. */
@@ -93,11 +91,11 @@ export class EgressLookups implements Component {
     const policy = this.#workloadOf(endpointIds)?.policy
     // A name without a dot is a neighbour's, which needs no rule.
     if (!policy?.isClosed || query.labels === 1) return false
-    return !judgeName(policy, query.name).isForwarded && this.#deps.pendingRules.has(endpointIds)
+    return !judgeName(policy, query.name).isForwarded && this.deps.pendingRules.has(endpointIds)
   }
 
   #learn(workload: EdgeWorkload, query: Query, response: Uint8Array): boolean {
-    const { learntAddresses, clock, log } = this.#deps
+    const { learntAddresses, clock, log } = this.deps
     const name = askedName(query)
     const addresses = answeredAddresses(query, response)
     try {
@@ -116,12 +114,12 @@ export class EgressLookups implements Component {
   }
 
   #recentFailure() {
-    return this.#failure && this.#deps.clock.monotonic() - this.#failure.at < FAILURE_SHOWN_MS ? this.#failure : null
+    return this.#failure && this.deps.clock.monotonic() - this.#failure.at < FAILURE_SHOWN_MS ? this.#failure : null
   }
 
   /** Returns the workload of the endpoints. Those of a starting container may form several, and a closed one wins. */
   #workloadOf(endpointIds: readonly string[]): EdgeWorkload | undefined {
-    const all = endpointIds.flatMap((id) => this.#deps.edge.workloadOf(id) ?? [])
+    const all = endpointIds.flatMap((id) => this.deps.edge.workloadOf(id) ?? [])
     return all.find(({ policy }) => policy.isClosed) ?? all[0]
   }
 }

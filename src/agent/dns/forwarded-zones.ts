@@ -49,7 +49,6 @@ interface Sender {
 type Reply = (message: Uint8Array) => void
 
 export class ForwardedZones implements Component {
-  readonly #deps: ForwardedZonesOptions
   /** The health of each zone that was queried, by its id. */
   readonly #health = new Map<string, ZoneHealth>()
   /** One forwarder for each workload and zone, because each has its own namespace and servers. */
@@ -60,9 +59,7 @@ export class ForwardedZones implements Component {
   readonly #waiting = new Map<string, Reply[]>()
   #guestQueries = 0
 
-  constructor(options: ForwardedZonesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: ForwardedZonesOptions) {}
 
   /** Asks the zone's servers, and calls `reply` once, possibly before this method returns. */
   forward(asked: ZoneQuery, reply: Reply): void {
@@ -86,7 +83,7 @@ export class ForwardedZones implements Component {
       this.#waiting.delete(key)
       for (const each of waiting) each(response)
     }
-    const network = this.#deps.clusterState.networks.get(zone.networkId)
+    const network = this.deps.clusterState.networks.get(zone.networkId)
     this.#pathOf(zone, sender).forward(query, { id, network }, transport, replyToAll, (server, outcome) => {
       // `onOverdue` has reported the silence seconds earlier, and the server may have answered since.
       if (outcome !== "silent") this.#healthOf(zone).add(server, outcome, workload)
@@ -95,11 +92,11 @@ export class ForwardedZones implements Component {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (!snapshot && !changes.some(({ type }) => type === "name")) return
-    for (const id of this.#health.keys()) if (!this.#deps.clusterState.records("names").has(id)) this.#health.delete(id)
+    for (const id of this.#health.keys()) if (!this.deps.clusterState.records("names").has(id)) this.#health.delete(id)
   }
 
   problems(): Problem[] {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     return [...this.#health].flatMap(([id, health]) => {
       const zone = clusterState.records("names").get(id)
       const network = zone && clusterState.networks.get(zone.networkId)
@@ -115,7 +112,7 @@ export class ForwardedZones implements Component {
 
   /** Returns the workload's endpoint on the zone's network with its namespace, or null if either is gone. */
   #senderOf({ zone, endpointIds, netns }: ZoneQuery): Sender | null {
-    const { clusterState, hasNamespace } = this.#deps
+    const { clusterState, hasNamespace } = this.deps
     const endpoint = endpointIds
       .flatMap((id) => clusterState.endpoints.get(id) ?? [])
       .flatMap((each) => [each, ...this.#endpointsBeside(each)])
@@ -126,12 +123,12 @@ export class ForwardedZones implements Component {
   }
 
   #endpointsBeside({ nodeId, workload, tenant }: EndpointRecord): EndpointRecord[] {
-    return this.#deps.clusterState.endpointsOfWorkloadOn(nodeId, workload, tenant)
+    return this.deps.clusterState.endpointsOfWorkloadOn(nodeId, workload, tenant)
   }
 
   /** Whether the address is that of the endpoint's workload, or of a service that selects the workload. */
   #serves(endpoint: EndpointRecord, address: string): boolean {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     return this.#endpointsBeside(endpoint).some((each) => {
       const service = clusterState.serviceAt(each.networkId, address)
       if (service) return selectedEndpoints(clusterState, service).some(({ id }) => id === each.id)
@@ -140,7 +137,7 @@ export class ForwardedZones implements Component {
   }
 
   #healthOf({ id }: NameRecord): ZoneHealth {
-    return this.#health.getOrInsertComputed(id, () => new ZoneHealth(this.#deps.clock))
+    return this.#health.getOrInsertComputed(id, () => new ZoneHealth(this.deps.clock))
   }
 
   #pathOf(zone: NameRecord, sender: Sender): Forwarder {
@@ -152,7 +149,7 @@ export class ForwardedZones implements Component {
       () => {
         const onOverdue = (server: string) => this.#healthOf(zone).add(server, "silent", endpoint.workload)
         return new Forwarder({
-          ...this.#deps,
+          ...this.deps,
           upstreams: this.#upstreams(zone, sender),
           pending: this.#pending,
           onOverdue,
@@ -167,7 +164,7 @@ export class ForwardedZones implements Component {
       query: (server, message, transport, onMessage) => {
         const port = transport === "tcp" && isGuest(endpoint) ? this.#nextGuestPort() : 0
         const source = { address: namespaceSource(endpoint, server), port }
-        return this.#deps.ask({ netns, source, server, message, transport, isOfHost: isHost(endpoint) }, onMessage)
+        return this.deps.ask({ netns, source, server, message, transport, isOfHost: isHost(endpoint) }, onMessage)
       },
     }
   }

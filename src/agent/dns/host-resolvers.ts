@@ -26,22 +26,19 @@ export type OnAnswer = (message: Uint8Array | null, sendError?: unknown) => void
 
 /** Reads the host's resolv.conf again when it has changed; checked at most every RESOLV_CONF_CHECK_MS. */
 export class HostResolvers implements Upstreams {
-  readonly #clock: Clock
-  readonly #path: string
-  readonly #port: number
   #known: ResolvConf = { servers: [], search: [] }
   #stamp = ""
   #nextCheckAt = Number.NEGATIVE_INFINITY
 
   /** Only tests pass another `port`. */
-  constructor(clock: Clock, path: string = RESOLV_CONF, port: number = DNS_PORT) {
-    this.#clock = clock
-    this.#path = path
-    this.#port = port
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly path: string = RESOLV_CONF,
+    private readonly port: number = DNS_PORT,
+  ) {}
 
   #current(): ResolvConf {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = now + RESOLV_CONF_CHECK_MS
       this.#readIfChanged()
@@ -50,10 +47,10 @@ export class HostResolvers implements Upstreams {
   }
 
   #readIfChanged(): void {
-    const stat = statSync(this.#path, { throwIfNoEntry: false, bigint: true })
+    const stat = statSync(this.path, { throwIfNoEntry: false, bigint: true })
     const stamp = stat ? `${stat.dev} ${stat.ino} ${stat.size} ${stat.mtimeNs}` : ""
     if (stamp === this.#stamp && stamp !== "") return
-    const read = () => (stat && stat.size <= RESOLV_CONF_MAX_BYTES ? readFileSync(this.#path, "utf8") : "")
+    const read = () => (stat && stat.size <= RESOLV_CONF_MAX_BYTES ? readFileSync(this.path, "utf8") : "")
     // The known resolvers stay while a shortage keeps the file from being read.
     const text = tryOr(null, () => tryUnlessShort("", read))
     if (text === null) return
@@ -79,7 +76,7 @@ export class HostResolvers implements Upstreams {
    * resolver.
    */
   query(server: string, message: Uint8Array, transport: DnsTransport, onAnswer: OnAnswer): () => void {
-    return askResolver({ hostname: server, port: this.#port }, message, transport, onAnswer)
+    return askResolver({ hostname: server, port: this.port }, message, transport, onAnswer)
   }
 }
 

@@ -57,7 +57,6 @@ export interface LearntAddressesOptions extends Pick<AgentContext, "clock" | "ra
 }
 
 export class LearntAddresses implements Component {
-  readonly #deps: LearntAddressesOptions
   readonly #clients = new Set<Client>()
   readonly #byEndpoint = new Map<string, Client>()
   readonly #timer: Timer
@@ -68,13 +67,12 @@ export class LearntAddresses implements Component {
   #isSynced = false
 
   /** Construct it before the data plane starts, whose first write needs the saved answers. */
-  constructor(options: LearntAddressesOptions) {
-    this.#deps = options
-    this.#steadyTime = steadyTime(options.clock)
-    this.#timer = new Timer(options.clock, () => void this.sweep())
-    for (const name of options.stateFiles.list(STATE_FILES.answers)) this.#load(name)
-    options.edge.answered = (workload) => this.#answered(workload)
-    options.edge.onChange((_, after) => {
+  constructor(private readonly deps: LearntAddressesOptions) {
+    this.#steadyTime = steadyTime(deps.clock)
+    this.#timer = new Timer(deps.clock, () => void this.sweep())
+    for (const name of deps.stateFiles.list(STATE_FILES.answers)) this.#load(name)
+    deps.edge.answered = (workload) => this.#answered(workload)
+    deps.edge.onChange((_, after) => {
       const [client] = after ? this.#clientsOf(after) : []
       if (after && client) this.#assign(client, after)
     })
@@ -86,7 +84,7 @@ export class LearntAddresses implements Component {
    */
   add(workload: EdgeWorkload, name: string, addresses: readonly string[]): void {
     if (addresses.length === 0) return
-    const now = this.#deps.clock.now()
+    const now = this.deps.clock.now()
     const client = this.#clientsOf(workload)[0] ?? this.#create(workload)
     const times = addresses.map((address) => client.answers.answeredAt(name, address))
     if (times.every((time) => time !== undefined && Math.abs(now - time) < REPEAT_MS)) return
@@ -132,7 +130,7 @@ export class LearntAddresses implements Component {
   }
 
   #open(workload: EdgeWorkload, name: string, addresses: readonly string[], added: ReadonlySet<string>): void {
-    const { edge } = this.#deps
+    const { edge } = this.deps
     const selectors = selectorsOf(workload, name)
     if (selectors.length === 0) return
     const due = addresses
@@ -147,14 +145,14 @@ export class LearntAddresses implements Component {
     for (const { answers } of this.#clientsOf(workload))
       for (const { address, usedAt, names } of answers.values()) {
         const leftMs = Math.floor(LEARNT_LIFETIME_MS - Math.max(0, now - usedAt))
-        if (leftMs <= 0 || !this.#deps.edge.isOutside(workload, address)) continue
+        if (leftMs <= 0 || !this.deps.edge.isOutside(workload, address)) continue
         for (const { name } of names) if (!isEscaped(name)) yield { name, address, leftMs }
       }
   }
 
   /** Evicts addresses until `pairs` more fit. A full node takes the room from the workload that has the most. */
   #makeRoom(client: Client, pairs: number): void {
-    const { pairsMax = PAIRS_MAX } = this.#deps
+    const { pairsMax = PAIRS_MAX } = this.deps
     while (client.answers.size > 0 && client.answers.size + pairs > pairsMax.workload) this.#evict(client)
     while (this.#pairs > 0 && this.#pairs + pairs > pairsMax.node)
       this.#evict(this.#clients.values().reduce((a, b) => (b.answers.size > a.answers.size ? b : a)))
@@ -180,7 +178,7 @@ export class LearntAddresses implements Component {
 
   /** Returns true if the kernel has seen a packet since the address's known use, and notes that packet. */
   #hasNewPacket(client: Client, entry: AnsweredAddress): boolean {
-    const { edge, clock } = this.#deps
+    const { edge, clock } = this.deps
     const workload = this.#workloadOf(client)
     if (!workload) return false
     const leftMs = Math.max(0, ...elementsOf(workload, entry).map((each) => edge.leftMs(workload, each)))
@@ -192,7 +190,7 @@ export class LearntAddresses implements Component {
     const workload = this.#workloadOf(client)
     if (workload) {
       const elements = entries.flatMap((entry) => elementsOf(workload, entry))
-      this.#deps.edge.forget(workload, elements)
+      this.deps.edge.forget(workload, elements)
     }
     this.#change(client, (answers) => {
       for (const { address } of entries) answers.delete(address)
@@ -211,7 +209,7 @@ export class LearntAddresses implements Component {
     if (this.#isSynced)
       for (const client of [...this.#clients])
         await forEachInSlices(this.#sweepClient(client), () => {}).catch((error) =>
-          this.#deps.log.warn("cannot remove learnt addresses, will retry", { why: messageOf(error) }),
+          this.deps.log.warn("cannot remove learnt addresses, will retry", { why: messageOf(error) }),
         )
     if (this.#clients.size > 0) this.#sweepLater()
   }
@@ -233,7 +231,7 @@ export class LearntAddresses implements Component {
   }
 
   #sweepLater(): void {
-    this.#timer.setUnlessPending(aligned(this.#deps.clock, SWEEP_INTERVAL_MS))
+    this.#timer.setUnlessPending(aligned(this.deps.clock, SWEEP_INTERVAL_MS))
   }
 
   /** Returns what is kept for a workload. It has several entries only if its endpoints were separate workloads. */
@@ -242,7 +240,7 @@ export class LearntAddresses implements Component {
   }
 
   #workloadOf({ endpointIds }: Client): EdgeWorkload | undefined {
-    return Array.from(endpointIds, (id) => this.#deps.edge.workloadOf(id)).find((each) => each !== undefined)
+    return Array.from(endpointIds, (id) => this.deps.edge.workloadOf(id)).find((each) => each !== undefined)
   }
 
   /** Makes `client` the only entry of the workload's endpoints. The next sweeps discard the entries that it absorbs. */
@@ -266,14 +264,14 @@ export class LearntAddresses implements Component {
 
   #dropEndedEndpoints({ endpointIds }: Client): void {
     for (const id of endpointIds) {
-      if (this.#deps.edge.workloadOf(id)) continue
+      if (this.deps.edge.workloadOf(id)) continue
       endpointIds.delete(id)
       this.#byEndpoint.delete(id)
     }
   }
 
   #create(workload: EdgeWorkload): Client {
-    const client = this.#emptyClient(`${this.#deps.random.bytes(16).toHex()}.json`)
+    const client = this.#emptyClient(`${this.deps.random.bytes(16).toHex()}.json`)
     this.#assign(client, workload)
     return client
   }
@@ -287,7 +285,7 @@ export class LearntAddresses implements Component {
   }
 
   #emptyClient(fileName: string): Client {
-    const { stateFiles } = this.#deps
+    const { stateFiles } = this.deps
     const endpointIds = new Set<string>()
     const answers = new AnsweredNames()
     const file = stateFiles.open(STATE_FILES.answers, savedSchema, {

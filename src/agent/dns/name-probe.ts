@@ -59,16 +59,14 @@ interface Sender {
 
 export class NameProbe {
   readonly monitor: Monitor
-  readonly #options: NameProbeOptions
   /** The message of the probe in progress. */
   #message: Uint8Array | null = null
   #otherQueries = 0
   /** The workload whose programs did not find the name in the last probe. */
   #bypassing: EndpointRecord | null = null
 
-  constructor(options: NameProbeOptions) {
+  constructor(private readonly options: NameProbeOptions) {
     const { clock, network, gateway, idleMs } = options
-    this.#options = options
     this.monitor = new Monitor({
       clock,
       subject: namesSubject(network, gateway),
@@ -87,7 +85,7 @@ export class NameProbe {
   }
 
   async #probe(): Promise<ProbeResult> {
-    const { tools, network, gateway, random } = this.#options
+    const { tools, network, gateway, random } = this.options
     const [high = 0, low = 0] = random.bytes(2)
     const name = this.#localEndpoints().next().value?.workload
     const query = name && queryFor(name, familyOf(gateway) === 4 ? TYPE.A : TYPE.AAAA)
@@ -120,7 +118,7 @@ export class NameProbe {
 
   /** Returns a workload whose programs do not find the name, unless the programs of another one find it. */
   async #bypassingWorkload(name: string): Promise<EndpointRecord | null> {
-    const { tools } = this.#options
+    const { tools } = this.options
     const failed: EndpointRecord[] = []
     for (const endpoint of this.#localEndpoints().filter((each) => kindOf(each) === "workload")) {
       const isFound = await tools.programsFind(workloadOf(endpoint), name)
@@ -133,7 +131,7 @@ export class NameProbe {
 
   /** Sends the message from each sender. `rcode` is the RCODE of the first answer, or undefined without one. */
   async #ask(senders: readonly Sender[], message: Uint8Array, rcodeOf: (answer: Uint8Array) => number | null) {
-    const { tools, gateway, clock } = this.#options
+    const { tools, gateway, clock } = this.options
     const { promise, resolve } = Promise.withResolvers<number>()
     const sendErrors: unknown[] = []
     const onAnswer = (answer: Uint8Array | null, sendError?: unknown) => {
@@ -150,13 +148,13 @@ export class NameProbe {
   }
 
   *#localEndpoints(): Generator<EndpointRecord, undefined> {
-    const { clusterState, nodeId, network } = this.#options
+    const { clusterState, nodeId, network } = this.options
     for (const endpoint of clusterState.endpointsOfNode(nodeId)) if (endpoint.networkId === network.id) yield endpoint
   }
 
   /** Returns some workloads of this node that have an address in the gateway's subnet. */
   #workloads(): Sender[] {
-    const { network, gateway } = this.#options
+    const { network, gateway } = this.options
     const senders = this.#localEndpoints().flatMap((endpoint) => {
       const { netns } = endpoint
       const address = addressesOf(endpoint).find((each) => subnetOfAddress(network.subnets, each)?.gateway === gateway)
@@ -167,7 +165,7 @@ export class NameProbe {
 
   async #findCause(): Promise<FoundCause | null> {
     if (this.#bypassing) return OTHER_SOURCE
-    const { tools, network, gateway } = this.#options
+    const { tools, network, gateway } = this.options
     const netns = hiddenNamespace(network.id)
     const [workload] = this.#workloads()
     const client = workload?.address ?? gateway

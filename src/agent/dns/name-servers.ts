@@ -113,7 +113,6 @@ interface ServedNetwork {
 
 export class NameServers {
   readonly missed: MissedNames
-  readonly #deps: NameServersOptions
   readonly #names: WorkloadNames
   readonly #context: AnswerContext
   readonly #forwarder: Forwarder
@@ -132,22 +131,16 @@ export class NameServers {
   /** Is set by Docker's driver, whose containers search their networks in an order of their own. */
   findInContainer: (task: ExplainTask, ask: AskNetworks<Named>) => ContainerFinding | undefined = () => undefined
 
-  constructor(options: NameServersOptions) {
-    this.#deps = options
-    this.#retry = new Timer(options.clock, () => this.#listenAgain())
-    this.#firstProbes = new Timer(options.clock, () => this.#startProbes())
-    this.#names = new WorkloadNames(
-      options.clusterState,
-      options.nodeId,
-      options.clock,
-      options.serviceTracker ?? undefined,
-    )
-    this.missed = new MissedNames(this.#names, options.clusterState, options.clock)
-    const search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
-    this.#context = { names: this.#names, ownNames: new OwnNames(options.clusterState), search }
-    this.#forwarder = new Forwarder(options)
-    if (options.synced && options.listen)
-      this.catchingUp = waitAtMost(options.clock, CATCH_UP_MAX_MS, options.synced).then(() => {
+  constructor(private readonly deps: NameServersOptions) {
+    this.#retry = new Timer(deps.clock, () => this.#listenAgain())
+    this.#firstProbes = new Timer(deps.clock, () => this.#startProbes())
+    this.#names = new WorkloadNames(deps.clusterState, deps.nodeId, deps.clock, deps.serviceTracker ?? undefined)
+    this.missed = new MissedNames(this.#names, deps.clusterState, deps.clock)
+    const search = new SearchListQueries(deps.clock, () => deps.upstreams.searchDomains())
+    this.#context = { names: this.#names, ownNames: new OwnNames(deps.clusterState), search }
+    this.#forwarder = new Forwarder(deps)
+    if (deps.synced && deps.listen)
+      this.catchingUp = waitAtMost(deps.clock, CATCH_UP_MAX_MS, deps.synced).then(() => {
         this.catchingUp = null
       })
   }
@@ -167,7 +160,7 @@ export class NameServers {
   /** Returns a problem for each DNS listener that cannot be opened or does not answer. */
   problems(): Problem[] {
     return [...this.#served].flatMap(([id, { probes }]) => {
-      const { name = id, tenant } = this.#deps.clusterState.networks.get(id) ?? {}
+      const { name = id, tenant } = this.deps.clusterState.networks.get(id) ?? {}
       const problem = (texts: Diagnosis) =>
         newProblem("names_not_served", { ...texts, about: { networkId: id }, tenant })
       const title = `network ${name}: no DNS for its workloads on this node`
@@ -183,7 +176,7 @@ export class NameServers {
   }
 
   observations(): Observation[] {
-    const { clusterState, clock } = this.#deps
+    const { clusterState, clock } = this.deps
     const all = [...this.#served].flatMap(([id, { probes }]) => {
       const network = clusterState.networks.get(id)
       if (!network) return []
@@ -206,7 +199,7 @@ export class NameServers {
 
   #lastingFailure(networkId: string): { address: string; symptom: string } | null {
     const failure = this.#failures.get(networkId)
-    if (!failure || this.#deps.clock.monotonic() - failure.since < REPORT_FAILURE_AFTER_MS) return null
+    if (!failure || this.deps.clock.monotonic() - failure.since < REPORT_FAILURE_AFTER_MS) return null
     return { address: failure.address, symptom: `cannot listen on ${failure.address}: ${failure.why}` }
   }
 
@@ -227,7 +220,7 @@ export class NameServers {
     transport: DnsTransport,
     exactName?: string,
   ): Uint8Array | null {
-    const networks = networkIds.flatMap((id) => this.#deps.clusterState.networks.get(id) ?? [])
+    const networks = networkIds.flatMap((id) => this.deps.clusterState.networks.get(id) ?? [])
     const reply = answerIfKnown(this.#names, { networks, asker }, query, transport, exactName)
     if (reply) this.#counts.countAnswer(transport, reply, false)
     return reply
@@ -250,7 +243,7 @@ export class NameServers {
    */
   async relay({ endpointIds, message, query, transport, send, chosen }: RelayedQuery): Promise<Uint8Array | null> {
     if (chosen?.length) this.onChosenServers(endpointIds[0]!, chosen)
-    const { egressLookups, random } = this.#deps
+    const { egressLookups, random } = this.deps
     const isClosed = egressLookups.isClosed(endpointIds)
     if (!query) return send && !isClosed ? send(message) : null
     if ((isClosed || !send) && !isServed(query)) return replyTo(query, transport, RCODE.refused)
@@ -267,7 +260,7 @@ export class NameServers {
 
   /** Says what a query of one of this node's workloads gets. Throws name_unresolved if it has no name server here. */
   explain(task: ExplainTask): Explanation {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     const name = canonicalDomain(task.name)
     const { nodeId = "", workload = "", tenant } = clusterState.endpoints.get(task.endpointId) ?? {}
     const client = clusterState
@@ -303,7 +296,7 @@ export class NameServers {
   /** Call when networks may have been added to the kernel or removed from it. */
   networksChanged(): void {
     if (this.#retry.isClosed) return
-    const local = new Set(this.#deps.localNetworks())
+    const local = new Set(this.deps.localNetworks())
     for (const id of this.#served.keys()) if (!local.has(id)) this.#stop(id)
     for (const id of local) if (!this.#served.has(id)) this.#serve(id)
   }
@@ -327,10 +320,10 @@ export class NameServers {
   }
 
   #serve(networkId: string): void {
-    const network = this.#deps.clusterState.networks.get(networkId)
+    const network = this.deps.clusterState.networks.get(networkId)
     const namespace = this.#identify(networkId)
     // If the namespace is missing, the data plane creates it and then causes another call of this method.
-    if (!network || namespace === null || this.#deps.listen === null) return
+    if (!network || namespace === null || this.deps.listen === null) return
     const served: ServedNetwork = { namespace, listeners: new Map(), opened: new Set(), probes: new Map() }
     this.#served.set(networkId, served)
     this.#names.serveNetwork(networkId)
@@ -339,9 +332,9 @@ export class NameServers {
 
   #identify(networkId: string): string | null {
     try {
-      return this.#deps.kernel.identify(hiddenNamespace(networkId))
+      return this.deps.kernel.identify(hiddenNamespace(networkId))
     } catch (error) {
-      this.#deps.log.warn("cannot identify the network's namespace", {
+      this.deps.log.warn("cannot identify the network's namespace", {
         network: networkId,
         why: asOvlError(error).message,
       })
@@ -358,7 +351,7 @@ export class NameServers {
   }
 
   async #listen(networkId: string, served: ServedNetwork, address: string): Promise<void> {
-    const { listen, clock, log } = this.#deps
+    const { listen, clock, log } = this.deps
     // A listener that is closed while it opens is closed as soon as it is open.
     let needed = true
     const giveUp = () => {
@@ -367,12 +360,12 @@ export class NameServers {
     served.listeners.set(address, { close: giveUp })
     try {
       const netns = hiddenNamespace(networkId)
-      const gateways = gatewaysOf(this.#deps.clusterState.networks.get(networkId) ?? { subnets: [] })
+      const gateways = gatewaysOf(this.deps.clusterState.networks.get(networkId) ?? { subnets: [] })
       const listener = await listen!({ netns, address, gateways, answer: this.#answerFor(networkId, address), clock })
       if (!needed) return listener.close()
       served.listeners.set(address, listener)
       served.opened.add(address)
-      if (this.#deps.probeTools) this.#firstProbes.setUnlessPending(FIRST_PROBE_MS)
+      if (this.deps.probeTools) this.#firstProbes.setUnlessPending(FIRST_PROBE_MS)
       if (this.#failures.get(networkId)?.address === address) this.#failures.delete(networkId)
     } catch (error) {
       served.listeners.delete(address)
@@ -391,12 +384,12 @@ export class NameServers {
    */
   #listenAgain(): void {
     for (const [id, served] of this.#served)
-      for (const gateway of gatewaysOf(this.#deps.clusterState.networks.get(id) ?? { subnets: [] }))
+      for (const gateway of gatewaysOf(this.deps.clusterState.networks.get(id) ?? { subnets: [] }))
         if (!served.listeners.has(gateway)) void this.#listen(id, served, gateway)
   }
 
   #startProbes(): void {
-    const { probeTools: tools, clusterState } = this.#deps
+    const { probeTools: tools, clusterState } = this.deps
     if (this.catchingUp) return this.#firstProbes.set(FIRST_PROBE_MS)
     const idleMs = Math.max(PROBE_INTERVAL_MS, 1_000 * Math.ceil(this.#served.size / NETWORKS_PROBED_PER_SECOND))
     let started = 0
@@ -404,9 +397,9 @@ export class NameServers {
       const network = clusterState.networks.get(id)
       if (!network || !tools || opened.size === 0) continue
       if (started++ >= NETWORKS_PROBED_PER_SECOND)
-        return this.#firstProbes.set(aligned(this.#deps.clock, FIRST_PROBE_MS))
+        return this.#firstProbes.set(aligned(this.deps.clock, FIRST_PROBE_MS))
       for (const gateway of opened) {
-        const probe = new NameProbe({ ...this.#deps, tools, network, gateway, idleMs })
+        const probe = new NameProbe({ ...this.deps, tools, network, gateway, idleMs })
         probes.set(gateway, probe)
         probe.monitor.suspect()
       }
@@ -417,7 +410,7 @@ export class NameServers {
   /** Answers the query of a probe, which is neither counted nor forwarded. */
   #answerProbe(networkId: string, message: Uint8Array, reply: (message: Uint8Array) => void): void {
     const parsed = parseQuery(message)
-    const network = this.#deps.clusterState.networks.get(networkId)
+    const network = this.deps.clusterState.networks.get(networkId)
     if (!network || !("query" in parsed)) return
     reply(
       answerIfKnown(this.#names, { networks: [network] }, parsed.query, "udp") ??
@@ -427,7 +420,7 @@ export class NameServers {
 
   /** Passes on the verdict of the workload's egress rules: at once, unless a rule may be about to allow the name. */
   #judge(lookup: Lookup, onVerdict: (verdict: ReturnType<EgressLookups["judge"]>) => void): void {
-    const { egressLookups } = this.#deps
+    const { egressLookups } = this.deps
     const judge = () => onVerdict(egressLookups.judge(lookup))
     const decided = egressLookups.whenDecided(lookup)
     if (decided) void decided.then(judge)
@@ -436,7 +429,7 @@ export class NameServers {
 
   /** Asks the host's resolvers, unless the workload's egress rules refuse the name. Calls `reply` once. */
   #forward(lookup: Lookup, reply: (bytes: Uint8Array) => void): void {
-    const { egressLookups } = this.#deps
+    const { egressLookups } = this.deps
     const send = (bytes: Uint8Array, isForwarded: boolean) => {
       this.#counts.countAnswer(lookup.transport, bytes, isForwarded)
       reply(bytes)
@@ -450,7 +443,7 @@ export class NameServers {
   }
 
   #askResolvers({ endpointIds, query, transport }: Lookup, reply: (response: Uint8Array) => void): void {
-    const { clusterState, outsideNames } = this.#deps
+    const { clusterState, outsideNames } = this.deps
     const [id = ""] = endpointIds
     const domain = labelsOf(query).slice(-2).join(".")
     const network = clusterState.networks.get(clusterState.endpoints.get(id)?.networkId ?? "")
@@ -467,7 +460,7 @@ export class NameServers {
     lookup: Omit<ZoneQuery, "zone">,
     reply: (bytes: Uint8Array) => void,
   ): void {
-    const { egressLookups, zones } = this.#deps
+    const { egressLookups, zones } = this.deps
     const send = (bytes: Uint8Array) => {
       this.#counts.countAnswer(lookup.transport, bytes, false)
       reply(bytes)

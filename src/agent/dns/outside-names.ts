@@ -45,16 +45,13 @@ interface Resolver {
 }
 
 export class OutsideNames {
-  readonly #options: OutsideNamesOptions
   readonly #resolvers = new Map<string, Resolver>()
 
-  constructor(options: OutsideNamesOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: OutsideNamesOptions) {}
 
   /** Records how a resolver has treated a forwarded query. */
   add(server: string, evidence: ResolverEvidence): void {
-    const { clock } = this.#options
+    const { clock } = this.options
     const resolver = this.#resolvers.get(server) ?? this.#follow(server)
     resolver.record.add(evidence, clock.monotonic())
     resolver.seenAt = clock.now()
@@ -64,7 +61,7 @@ export class OutsideNames {
   }
 
   observations(): Observation[] {
-    return [...new Set(this.#options.upstreams.servers())].map((server): Observation => {
+    return [...new Set(this.options.upstreams.servers())].map((server): Observation => {
       const resolver = this.#resolvers.get(server)
       if (resolver === undefined)
         return { function: "outside_names", subject: server, state: "not_observed", observedAt: null, detail: UNUSED }
@@ -74,7 +71,7 @@ export class OutsideNames {
   }
 
   problems(): Problem[] {
-    const servers = [...new Set(this.#options.upstreams.servers())]
+    const servers = [...new Set(this.options.upstreams.servers())]
     const failures = servers.flatMap((server) => this.#resolvers.get(server)?.monitor.failure ?? [])
     const effect = failures.length === servers.length ? "workloads cannot resolve outside names: " : ""
     return failures.map(({ symptom, cause }) =>
@@ -95,7 +92,7 @@ export class OutsideNames {
 
   /** Begins to follow a resolver, and forgets the resolvers that the host no longer has. */
   #follow(server: string): Resolver {
-    const { clock, upstreams } = this.#options
+    const { clock, upstreams } = this.options
     for (const [known, { monitor }] of this.#resolvers) {
       if (upstreams.servers().includes(known)) continue
       monitor.close()
@@ -120,7 +117,7 @@ export class OutsideNames {
   }
 
   async #judge(server: string, resolver: Resolver): Promise<ProbeResult> {
-    const verdict = resolver.record.verdict(this.#options.clock.monotonic())
+    const verdict = resolver.record.verdict(this.options.clock.monotonic())
     if (verdict.state === "unused") return { state: "not_observed", detail: UNUSED }
     if (verdict.state === "working") return { state: "working", detail: "it has answered a query of a workload" }
     const symptom = `the host's resolver ${server} ${SYMPTOMS[verdict.outcome]}`
@@ -133,7 +130,7 @@ export class OutsideNames {
 
   /** Any workload can cause a silence by asking for a dead domain, so a search without a proof is not repeated soon. */
   async #isDroppedHere(server: string, resolver: Resolver): Promise<boolean> {
-    const now = this.#options.clock.monotonic()
+    const now = this.options.clock.monotonic()
     if (now - resolver.unprovenAt < CAUSE_MAX_AGE_MS) return false
     const cause = await this.#causeOf(server, resolver)
     if (cause !== null && !cause.isGuess && !cause.mayBeHarmless) return true
@@ -142,14 +139,14 @@ export class OutsideNames {
   }
 
   #causeOf(server: string, resolver: Resolver): Promise<FoundCause | null> {
-    const now = this.#options.clock.monotonic()
+    const now = this.options.clock.monotonic()
     if (resolver.search === null || now - resolver.search.at >= CAUSE_MAX_AGE_MS)
       resolver.search = { cause: this.#search(server), at: now }
     return resolver.search.cause
   }
 
   async #search(server: string): Promise<FoundCause | null> {
-    const { upstreams, causes, sourceFor, nodeAddress } = this.#options
+    const { upstreams, causes, sourceFor, nodeAddress } = this.options
     if (upstreams.isConfigured?.() === false) return NONE_CONFIGURED
     const [address = server] = server.split("%")
     const query = { protocol: "udp", from: null, nodeAddress: nodeAddress(), to: address, port: DNS_PORT } as const

@@ -19,15 +19,13 @@ export interface NewEndpoint {
 }
 
 export class BridgeCapacity {
-  readonly #clusterState: ClusterState
-  readonly #nodeId: string
   /** The endpoints that are being created, by id. The cluster state may not have them yet. */
   readonly #pending = new Map<string, NewEndpoint>()
 
-  constructor(clusterState: ClusterState, nodeId: string) {
-    this.#clusterState = clusterState
-    this.#nodeId = nodeId
-  }
+  constructor(
+    private readonly clusterState: ClusterState,
+    private readonly nodeId: string,
+  ) {}
 
   /**
    * Reserves bridge ports for the new endpoints until `release` is called. Errors: bridge_full, egress_bridge_full
@@ -44,7 +42,7 @@ export class BridgeCapacity {
   }
 
   #requireRoom(added: readonly NewEndpoint[]): void {
-    const { byNetwork, byEgressAddress } = this.#clusterState.indexOfNode(this.#nodeId)
+    const { byNetwork, byEgressAddress } = this.clusterState.indexOfNode(this.nodeId)
     const coming = [...this.#pendingEndpoints(), ...added]
     const withEgress = byEgressAddress.size + coming.filter(({ egress }) => egress !== null).length
     for (const { networkId, name, egress } of added) {
@@ -55,11 +53,11 @@ export class BridgeCapacity {
   }
 
   #pendingEndpoints(): NewEndpoint[] {
-    return [...this.#pending.values()].filter(({ id }) => !this.#clusterState.endpoints.has(id))
+    return [...this.#pending.values()].filter(({ id }) => !this.clusterState.endpoints.has(id))
   }
 
   #networkFull(name: string, networkId: string): OvlError {
-    const network = this.#clusterState.nameOf("networks", networkId)
+    const network = this.clusterState.nameOf("networks", networkId)
     const why = `its bridge on this node already has ${BRIDGE_ENDPOINTS_MAX} endpoints, the maximum`
     return new OvlError("bridge_full", `cannot put ${name} on network ${network}: ${why}`, {
       hint: "use another node, or detach endpoints of the network on this one",

@@ -25,14 +25,11 @@ interface Waiting<Item, Result> {
 }
 
 export class CallBatcher<Item, Result> {
-  readonly #deps: CallBatcherOptions<Item, Result>
   /** The batch that further calls join. */
   #open: Waiting<Item, Result>[] | null = null
   #openItems = 0
 
-  constructor(options: CallBatcherOptions<Item, Result>) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: CallBatcherOptions<Item, Result>) {}
 
   /** Resolves with the result of the whole batch. The items of one call stay together and in order. */
   add(items: Item[]): Promise<Result> {
@@ -45,7 +42,7 @@ export class CallBatcher<Item, Result> {
     const batch: Waiting<Item, Result>[] = []
     this.#open = batch
     this.#openItems = 0
-    this.#deps.defer(() => {
+    this.deps.defer(() => {
       if (this.#open === batch) this.#open = null
       void this.#run(batch)
     })
@@ -54,10 +51,10 @@ export class CallBatcher<Item, Result> {
 
   async #run(batch: readonly Waiting<Item, Result>[]): Promise<void> {
     try {
-      const result = await this.#deps.call(batch.flatMap(({ items }) => items))
+      const result = await this.deps.call(batch.flatMap(({ items }) => items))
       for (const { resolve } of batch) resolve(result)
     } catch (error) {
-      if (batch.length > 1 && this.#deps.isIndividual(error)) for (const one of batch) void this.#run([one])
+      if (batch.length > 1 && this.deps.isIndividual(error)) for (const one of batch) void this.#run([one])
       else for (const { reject } of batch) reject(error)
     }
   }
@@ -79,16 +76,14 @@ interface WaitingRemoval {
 }
 
 export class RemovalQueue {
-  readonly #clock: Clock
-  /** Removes the endpoints of one batch. Its error rejects all removals in that batch. */
-  readonly #remove: (endpoints: EndpointRecord[]) => Promise<void>
   #waiting: WaitingRemoval[] = []
   #running = false
 
-  constructor(clock: Clock, remove: (endpoints: EndpointRecord[]) => Promise<void>) {
-    this.#clock = clock
-    this.#remove = remove
-  }
+  constructor(
+    private readonly clock: Clock,
+    /** Removes the endpoints of one batch. Its error rejects all removals in that batch. */
+    private readonly remove: (endpoints: EndpointRecord[]) => Promise<void>,
+  ) {}
 
   /** Queues the removal of these endpoints, and resolves when the batch that contains them has been removed. */
   add(endpoints: readonly EndpointRecord[]): Promise<void> {
@@ -103,12 +98,12 @@ export class RemovalQueue {
     while (this.#waiting.length > 0) {
       const batch = this.#next()
       const endpoints = batch.flatMap((each) => each.endpoints)
-      await this.#remove(endpoints).then(
+      await this.remove(endpoints).then(
         () => settle(batch, ({ resolve }) => resolve()),
         (error) => settle(batch, ({ reject }) => reject(error)),
       )
       // Callers that just got their answer may have further removals.
-      await sleep(this.#clock, REMOVALS_GATHER_MS)
+      await sleep(this.clock, REMOVALS_GATHER_MS)
     }
     this.#running = false
   }

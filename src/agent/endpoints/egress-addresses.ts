@@ -23,19 +23,16 @@ export interface EgressAddressesOptions extends Pick<AgentContext, "nodeId" | "c
 }
 
 export class EgressAddresses {
-  readonly #deps: EgressAddressesOptions
   readonly #reserved = new Set<string>()
   #last: string | null = null
 
-  constructor(options: EgressAddressesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: EgressAddressesOptions) {}
 
   /** Reserves the next free address, with `ipv6` also an IPv6 address, until `release`. Errors: egress_exhausted. */
   reserve(ifname: string, ipv6: boolean): Egress {
-    const { egress } = this.#deps.dataplane
+    const { egress } = this.deps.dataplane
     const bridge = egress.address()
-    const { byEgressAddress } = this.#deps.replica.clusterState.indexOfNode(this.#deps.nodeId)
+    const { byEgressAddress } = this.deps.replica.clusterState.indexOfNode(this.deps.nodeId)
     const isTaken = (address: string) => this.#reserved.has(address) || byEgressAddress.count(address) > 0
     const ip = nextEgressAddress(bridge, this.#last, { has: isTaken })
     const assigned: Egress = { ifname, ip, gateway: bareIp(bridge), ...this.#ipv6(ip, ipv6) }
@@ -46,7 +43,7 @@ export class EgressAddresses {
 
   #ipv6(ip: string, wanted: boolean): Pick<Egress, "ip6" | "gateway6"> {
     if (!wanted) return { ip6: null, gateway6: null }
-    const bridge = this.#deps.dataplane.egress.ipv6Address()
+    const bridge = this.deps.dataplane.egress.ipv6Address()
     return { ip6: egressIpv6For(ip, bridge), gateway6: bareIp(bridge) }
   }
 
@@ -57,7 +54,7 @@ export class EgressAddresses {
   getsIpv6(networks: readonly NetworkRecord[], endpoint: string): boolean {
     const outside = networks.filter((network) => !network.internal && hasIpv6Subnet(network))
     if (outside.length === 0) return false
-    const { missing } = this.#deps.kernel.ipv6Facts()
+    const { missing } = this.deps.kernel.ipv6Facts()
     if (missing === null) return true
     const ipv6Only = outside.find(({ subnets }) => subnets.every(({ subnet }) => isIpv6Text(subnet)))
     if (ipv6Only)
@@ -68,7 +65,7 @@ export class EgressAddresses {
           hint: `${ipv6Hint(daemonAction("restart"))}; or attach with --no-egress, or create the network with --internal`,
         },
       )
-    this.#deps.log.warn("no IPv6 egress", { endpoint: endpoint, why: missing })
+    this.deps.log.warn("no IPv6 egress", { endpoint: endpoint, why: missing })
     return false
   }
 
@@ -86,8 +83,8 @@ export class EgressAddresses {
     try {
       for (const { id, ifname, ipv6 } of endpoints) {
         // Keep the IPv4 egress address if its gateway is still the bridge's, so that open connections survive.
-        const former = this.#deps.replica.clusterState.endpoints.get(id)?.egress
-        const stays = former && former.gateway === bareIp(this.#deps.dataplane.egress.address())
+        const former = this.deps.replica.clusterState.endpoints.get(id)?.egress
+        const stays = former && former.gateway === bareIp(this.deps.dataplane.egress.address())
         updates.push({ id, egress: stays ? { ...former, ...this.#ipv6(former.ip, ipv6) } : this.reserve(ifname, ipv6) })
       }
       await this.reportSubnet(updates[0]?.egress ?? null)
@@ -102,7 +99,7 @@ export class EgressAddresses {
    * egress. A runtime connects networks one at a time, and Podman in no fixed order. A failure is only logged.
    */
   async extendToIpv6(endpoints: readonly EndpointRecord[], further: NetworkRecord): Promise<void> {
-    const { dataplane, log } = this.#deps
+    const { dataplane, log } = this.deps
     const carrier = endpoints.find(({ egress }) => egress && !egress.ip6)
     if (!carrier) return
     const { id, name, egress } = carrier
@@ -116,7 +113,7 @@ export class EgressAddresses {
   }
 
   async #record(updates: readonly { id: string; egress: Egress }[]): Promise<void> {
-    const { cluster, replica, unreported } = this.#deps
+    const { cluster, replica, unreported } = this.deps
     const { known = [], waiting = [] } = Object.groupBy(updates, ({ id }) => (unreported.has(id) ? "waiting" : "known"))
     // An endpoint that no server knows yet is changed here, or its later report would bring the former address back.
     for (const { id, egress } of waiting) unreported.put({ ...replica.clusterState.endpoints.get(id)!, egress })
@@ -133,19 +130,19 @@ export class EgressAddresses {
   async renumber(): Promise<void> {
     const withEgress = this.#own().filter((each) => each.egress !== null)
     if (withEgress.length === 0) return
-    const gateway = bareIp(this.#deps.dataplane.egress.address())
+    const gateway = bareIp(this.deps.dataplane.egress.address())
     const wanted = this.#endpointsWithIpv6(withEgress)
-    const gateway6 = wanted.size > 0 ? bareIp(this.#deps.dataplane.egress.ipv6Address()) : null
+    const gateway6 = wanted.size > 0 ? bareIp(this.deps.dataplane.egress.ipv6Address()) : null
     const moved = withEgress.filter(
       ({ id, egress }) =>
         egress?.gateway !== gateway || (egress.gateway6 ?? null) !== (wanted.has(id) ? gateway6 : null),
     )
     if (moved.length === 0) return
     await this.reassign(moved.map(({ id, egress }) => ({ id, ifname: egress!.ifname, ipv6: wanted.has(id) })))
-    this.#deps.dataplane.reconciler.reconcile()
-    await this.#deps.dataplane.settled()
+    this.deps.dataplane.reconciler.reconcile()
+    await this.deps.dataplane.settled()
     for (const { id, egress } of moved)
-      if (wanted.has(id) && !egress!.ip6) this.#deps.dataplane.interfaces.addEgressIpv6(id)
+      if (wanted.has(id) && !egress!.ip6) this.deps.dataplane.interfaces.addEgressIpv6(id)
   }
 
   /**
@@ -153,7 +150,7 @@ export class EgressAddresses {
    * owner may have added an IPv6 route.
    */
   #endpointsWithIpv6(endpoints: readonly EndpointRecord[]): Set<string> {
-    const { kernel, replica } = this.#deps
+    const { kernel, replica } = this.deps
     const workloads = new Set<string>()
     for (const endpoint of endpointsOfKind(this.#own(), "workload")) {
       const network = replica.clusterState.networks.get(endpoint.networkId)
@@ -166,7 +163,7 @@ export class EgressAddresses {
 
   /** Reports this node's egress subnet to the cluster, which keeps new networks off that subnet. */
   async reportSubnet(egress: Pick<Egress, "ip"> | null): Promise<void> {
-    const { cluster, replica, nodeId } = this.#deps
+    const { cluster, replica, nodeId } = this.deps
     if (!egress) return
     const egressSubnet = formatSubnet(subnetOfInterface(egress.ip))
     if (replica.clusterState.nodes.get(nodeId)?.egressSubnet === egressSubnet) return
@@ -174,6 +171,6 @@ export class EgressAddresses {
   }
 
   #own(): EndpointRecord[] {
-    return this.#deps.replica.clusterState.endpointsOfNode(this.#deps.nodeId)
+    return this.deps.replica.clusterState.endpointsOfNode(this.deps.nodeId)
   }
 }

@@ -35,9 +35,6 @@ export interface WantedEgress {
 type Connection = EndpointRecord & { network: NetworkRecord }
 
 export class EgressMover {
-  readonly #deps: EgressMoverOptions
-  readonly #egress: EgressAddresses
-  readonly #ports: PortReservations
   readonly #queues = new KeyedQueue()
   /**
    * Endpoints of `attach` with a default route, by id. The cluster state no longer has their records when their removal
@@ -45,14 +42,14 @@ export class EgressMover {
    */
   readonly #attachedEgress = new Map<string, EndpointRecord>()
 
-  constructor(options: EgressMoverOptions, egress: EgressAddresses, ports: PortReservations) {
-    this.#deps = options
-    this.#egress = egress
-    this.#ports = ports
-  }
+  constructor(
+    private readonly deps: EgressMoverOptions,
+    private readonly egress: EgressAddresses,
+    private readonly ports: PortReservations,
+  ) {}
 
   get #clusterState(): ClusterState {
-    return this.#deps.replica.clusterState
+    return this.deps.replica.clusterState
   }
 
   /**
@@ -68,7 +65,7 @@ export class EgressMover {
       if (this.#clusterState.networks.has(endpoint.networkId) && !this.#clusterState.records("takeovers").has(id))
         continue
       this.passOn(endpoint).catch((error) =>
-        this.#deps.log.error("cannot move egress off a removed network", {
+        this.deps.log.error("cannot move egress off a removed network", {
           endpoint: endpoint.name,
           why: asOvlError(error).message,
         }),
@@ -77,7 +74,7 @@ export class EgressMover {
     for (const { type, id, value } of changes)
       if (
         type === "endpoint" &&
-        value?.nodeId === this.#deps.nodeId &&
+        value?.nodeId === this.deps.nodeId &&
         kindOf(value) !== "workload" &&
         hasDefaultRoute(value)
       )
@@ -112,7 +109,7 @@ export class EgressMover {
    */
   withhold(workload: WorkloadName): Promise<void> {
     return this.#queues.run(workloadKey(workload), async () => {
-      const { cluster, replica, dataplane } = this.#deps
+      const { cluster, replica, dataplane } = this.deps
       const carrier = this.#ownOf(workload).find((each) => each.egress)
       if (!carrier) return
       const { revision } = await cluster.updateEndpoints([{ id: carrier.id, egress: null }])
@@ -132,23 +129,23 @@ export class EgressMover {
     if (ifname !== null && first && (!present || publisher || (order && mustYield(present, first)))) {
       if (present) await this.#removeDefaultRoute(present)
       await this.#addDefaultRoute(first, own, ifname)
-      if (publisher) this.#deps.dataplane.reconciler.reconcile()
+      if (publisher) this.deps.dataplane.reconciler.reconcile()
     }
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
-    const reserved = this.#ports.reserve(workload, ports, areBound)
+    const reserved = this.ports.reserve(workload, ports, areBound)
     try {
-      const { revision } = await this.#deps.cluster.updateEndpoints([{ id: carrier.id, ports }])
-      await this.#deps.replica.waitForRevision(revision)
-      this.#deps.dataplane.reconciler.reconcile()
-      await this.#deps.dataplane.settled()
+      const { revision } = await this.deps.cluster.updateEndpoints([{ id: carrier.id, ports }])
+      await this.deps.replica.waitForRevision(revision)
+      this.deps.dataplane.reconciler.reconcile()
+      await this.deps.dataplane.settled()
     } finally {
       reserved.release()
     }
   }
 
   async #removeDefaultRoute(endpoint: EndpointRecord): Promise<void> {
-    const { cluster, replica, dataplane } = this.#deps
+    const { cluster, replica, dataplane } = this.deps
     const { id, routes = [] } = endpoint
     const { revision } = await cluster.updateEndpoints([
       { id, egress: null, routes: routes.filter((route) => !isDefaultRoute(route)) },
@@ -160,23 +157,23 @@ export class EgressMover {
   async #addDefaultRoute(successor: Connection, own: readonly Connection[], ifname: string): Promise<void> {
     const byRouter = routerRoutes(successor)
     if (byRouter.length > 0) return this.#addRoutes(successor, byRouter)
-    const ipv6 = this.#egress.getsIpv6(
+    const ipv6 = this.egress.getsIpv6(
       own.map(({ network }) => network),
       successor.workload,
     )
-    await this.#egress.reassign([{ id: successor.id, ifname, ipv6 }])
-    await this.#deps.dataplane.settled()
+    await this.egress.reassign([{ id: successor.id, ifname, ipv6 }])
+    await this.deps.dataplane.settled()
     const changed = this.#clusterState.endpoints.get(successor.id)
     try {
-      if (changed) await this.#deps.dataplane.attacher.attach([changed])
+      if (changed) await this.deps.dataplane.attacher.attach([changed])
     } catch (error) {
-      this.#deps.log.warn("cannot move egress to another endpoint, will reconcile", { why: asOvlError(error).message })
-      this.#deps.dataplane.reconciler.reconcile()
+      this.deps.log.warn("cannot move egress to another endpoint, will reconcile", { why: asOvlError(error).message })
+      this.deps.dataplane.reconciler.reconcile()
     }
   }
 
   async #addRoutes(endpoint: EndpointRecord, added: readonly EndpointRoute[]): Promise<void> {
-    const { cluster, replica, dataplane, log } = this.#deps
+    const { cluster, replica, dataplane, log } = this.deps
     const routes = [...(endpoint.routes ?? []), ...added]
     const { revision } = await cluster.updateEndpoints([{ id: endpoint.id, routes }])
     // An interface that is being deleted may still have the default route.
@@ -192,7 +189,7 @@ export class EgressMover {
   }
 
   #ownOf({ name, tenant }: WorkloadName): EndpointRecord[] {
-    return this.#clusterState.endpointsOfWorkloadOn(this.#deps.nodeId, name, tenant)
+    return this.#clusterState.endpointsOfWorkloadOn(this.deps.nodeId, name, tenant)
   }
 }
 

@@ -85,22 +85,20 @@ export class EndpointAllocator {
   readonly #capacity: BridgeCapacity
   readonly #local: LocalCreation
   readonly #reclaiming = new KeyedQueue()
-  readonly #deps: EndpointOptions
 
-  constructor(options: EndpointOptions) {
-    this.#deps = options
-    const { clusterState } = options.replica
-    this.egress = new EgressAddresses(options)
-    this.records = new EndpointRecords(options)
-    this.unconfirmed = new UnconfirmedAttaches(options)
+  constructor(private readonly deps: EndpointOptions) {
+    const { clusterState } = deps.replica
+    this.egress = new EgressAddresses(deps)
+    this.records = new EndpointRecords(deps)
+    this.unconfirmed = new UnconfirmedAttaches(deps)
     this.ports = new PortReservations({
-      endpoints: () => clusterState.endpointsOfNode(options.nodeId),
+      endpoints: () => clusterState.endpointsOfNode(deps.nodeId),
       servicePorts: () => [...clusterState.publishedServices.values()].flatMap(({ publish }) => publish),
-      listeners: () => options.kernel.diagnostics.listeningPorts(HOST_NAMESPACE),
-      addresses: () => options.kernel.hostFacts().addresses,
+      listeners: () => deps.kernel.diagnostics.listeningPorts(HOST_NAMESPACE),
+      addresses: () => deps.kernel.hostFacts().addresses,
     })
-    this.#local = new LocalCreation(options)
-    this.#capacity = new BridgeCapacity(clusterState, options.nodeId)
+    this.#local = new LocalCreation(deps)
+    this.#capacity = new BridgeCapacity(clusterState, deps.nodeId)
   }
 
   reservePorts(
@@ -121,7 +119,7 @@ export class EndpointAllocator {
     const specs = requested.map((each) => this.#withClusterName(each))
     const isPossibleHere = () => specs.every((each) => kindOf(each) === "workload") && this.#local.hasStock(specs)
     try {
-      if (!this.#deps.contact.isLost || !isPossibleHere() || (await this.#answers()))
+      if (!this.deps.contact.isLost || !isPossibleHere() || (await this.#answers()))
         return await this.#send(specs, () => this.#createInCluster(specs, egress))
     } catch (error) {
       if (asOvlError(error).kind !== "unavailable" || !isPossibleHere()) throw error
@@ -131,7 +129,7 @@ export class EndpointAllocator {
 
   /** Gives a further endpoint of a workload that has yielded its name the name of the workload's other endpoints. */
   #withClusterName(spec: EndpointSpec): EndpointSpec {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const own = clusterState.endpointsOfWorkloadOn(
       nodeId,
       spec.workload,
@@ -143,7 +141,7 @@ export class EndpointAllocator {
 
   /** Resolves to whether a leader that counts as lost has returned. */
   async #answers(): Promise<boolean> {
-    const { contact, cluster, clock } = this.#deps
+    const { contact, cluster, clock } = this.deps
     const call = contact.call(() => cluster.updateEndpoints([]))
     const isAnswered = call.then(
       () => true,
@@ -157,7 +155,7 @@ export class EndpointAllocator {
    * addresses like `create`.
    */
   async checkReplacement(specs: EndpointSpec[]): Promise<void> {
-    const { cluster, contact, pendingRemovals, tunnel } = this.#deps
+    const { cluster, contact, pendingRemovals, tunnel } = this.deps
     await this.#send(specs, async () => {
       await tunnel?.prepare(specs.map((spec) => spec.networkId))
       if (pendingRemovals.size > 0) await pendingRemovals.send()
@@ -167,13 +165,13 @@ export class EndpointAllocator {
 
   /** Sends a request until it succeeds or no remedy is left. The caller's `fallbacks` change what `send` asks for. */
   #send<T>(specs: EndpointSpec[], send: () => Promise<T>, fallbacks: Remedy[] = []): Promise<T> {
-    const hadRemovals = this.#deps.pendingRemovals.size > 0
+    const hadRemovals = this.deps.pendingRemovals.size > 0
     let unlock: (() => void) | undefined
     // The report of a removal can fail just before the server answers again, and an attach that timed out may be carried
     // out only after its removal. Each try sends the pending removals first.
     const awaitRemovals: Remedy = {
       isFor: ({ kind }) => kind === "conflict" && hadRemovals,
-      apply: () => sleep(this.#deps.clock, REMOVAL_PAUSE_MS),
+      apply: () => sleep(this.deps.clock, REMOVAL_PAUSE_MS),
       uses: REMOVAL_RETRIES_MAX,
     }
     const reclaimAddress: Remedy = {
@@ -181,7 +179,7 @@ export class EndpointAllocator {
       apply: async (refusal) => {
         // Creations on one network reclaim one after another, so that each gets the address that it has reclaimed.
         unlock ??= await this.#reclaiming.lock(specs[0]!.networkId)
-        await reclaim(this.#deps, specs, refusal)
+        await reclaim(this.deps, specs, refusal)
       },
       uses: RECLAIMS_MAX * specs.length,
     }
@@ -196,13 +194,13 @@ export class EndpointAllocator {
   async createForContainer(spec: EndpointSpec, egress: EgressRequest, options: ContainerOptions) {
     const { takeOver, ...withoutTakeover } = spec
     // A restart policy must not take the endpoint back from a replacement whose host is just booting too.
-    const wasTaken = takeOver !== undefined && this.#deps.wasTaken(spec)
+    const wasTaken = takeOver !== undefined && this.deps.wasTaken(spec)
     try {
       return await this.#createWithFormerAddresses(wasTaken ? withoutTakeover : spec, egress, options)
     } catch (error) {
       if (!(error instanceof OvlError)) throw error
       const refusal = wasTaken && error.code === "address_taken" ? lostToTakeover(takeOver, error) : error
-      throw withTenantInHint(refusal, tenantOf(this.#deps.clusterState.networks.get(spec.networkId) ?? {}))
+      throw withTenantInHint(refusal, tenantOf(this.deps.clusterState.networks.get(spec.networkId) ?? {}))
     }
   }
 
@@ -211,11 +209,11 @@ export class EndpointAllocator {
     egress: EgressRequest,
     { former, needsServer = false, isFrom }: ContainerOptions,
   ): Promise<EndpointRecord> {
-    const { contact, reservations } = this.#deps
+    const { contact, reservations } = this.deps
     const requested = [spec.ip, spec.ip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : []))
     const hasRequested = ({ addresses }: FormerAddress) => requested.every((each) => addresses.includes(each))
     const isMeant = (each: FormerAddress) => (requested.length > 0 ? hasRequested(each) : each === former)
-    const entry = () => this.#deps.former.unused(spec.networkId).find(isMeant)
+    const entry = () => this.deps.former.unused(spec.networkId).find(isMeant)
     const [ip, ip6 = null] = entry()?.addresses ?? []
     let wanted = ip === undefined ? spec : { ...spec, ip, ip6 }
     const isHeld = () => !needsServer && wanted !== spec && [entry()].some((each) => each && reservations.holds(each))
@@ -245,7 +243,7 @@ export class EndpointAllocator {
         const lost = code === "address_taken" && requested.length === 0 && entry()
         // The taken address is forgotten. Otherwise the next container of an engine that does not name its containers
         // would ask for it too.
-        if (lost) this.#deps.former.update(lost, { addresses: [], reservation: null })
+        if (lost) this.deps.former.update(lost, { addresses: [], reservation: null })
         wanted = spec
       },
       uses: 1,
@@ -263,7 +261,7 @@ export class EndpointAllocator {
 
   /** Returns the name by which other hosts may know the entry's addresses. A server of 0.6.0 sends no reservations. */
   #knownName(entry: FormerAddress | undefined): string | undefined {
-    const { clusterState, reservations } = this.#deps
+    const { clusterState, reservations } = this.deps
     if (!entry || clusterState.nodes.size < 2) return undefined
     const stored = [...clusterState.reservationsOf(entry.networkId)].find(
       ({ addresses: [ip] }) => ip === entry.addresses[0],
@@ -276,7 +274,7 @@ export class EndpointAllocator {
    * called when nothing else can take them before the endpoints exist.
    */
   async #createHere(specs: EndpointSpec[], egress: EgressRequest, choose: () => EndpointSpec[]) {
-    const { tunnel, dataplane, replica } = this.#deps
+    const { tunnel, dataplane, replica } = this.deps
     replica.reconnect()
     await tunnel?.prepare(specs.map(({ networkId }) => networkId))
     await dataplane.settled()
@@ -288,13 +286,13 @@ export class EndpointAllocator {
   }
 
   async #createInCluster(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
-    const { replica, pendingRemovals, tunnel } = this.#deps
+    const { replica, pendingRemovals, tunnel } = this.deps
     const networkIds = [...new Set(specs.map((spec) => spec.networkId))]
     await tunnel?.prepare(networkIds)
     // All endpoints of the network must be known before its first local endpoint is programmed.
     const release = await replica
       .holdNetworks(networkIds)
-      .catch((error) => this.#deps.contact.call(() => Promise.reject(error)))
+      .catch((error) => this.deps.contact.call(() => Promise.reject(error)))
     try {
       // A pending removal may still hold the requested name.
       if (pendingRemovals.size > 0) await pendingRemovals.send()
@@ -302,7 +300,7 @@ export class EndpointAllocator {
       const created = await this.#withResources(specs, egress, (wanted, reserved) =>
         this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
       )
-      await this.#deps.settlePaths(networkIds)
+      await this.deps.settlePaths(networkIds)
       const { endpoints, revision, isConfirmed } = created
       const withoutTunnel = (await tunnel?.awaitHandshakes(networkIds)) ?? []
       this.records.reportLagging(endpoints[0]!, withoutTunnel, "has no tunnel yet to")
@@ -318,7 +316,7 @@ export class EndpointAllocator {
    * reserved addresses.
    */
   #requireNotUnreported({ networkId, ip, ip6 }: EndpointSpec): void {
-    const { clusterState, nodeId, unreported } = this.#deps
+    const { clusterState, nodeId, unreported } = this.deps
     const requested = [ip, ip6].flatMap((each) => (each && canonicalIp(each)) || [])
     for (const other of requested.length > 0 ? clusterState.endpointsOfNode(nodeId) : []) {
       const address =
@@ -342,7 +340,7 @@ export class EndpointAllocator {
     try {
       const wanted = specs.map((spec, index) => ({
         ...spec,
-        id: randomHex(this.#deps.random, 64),
+        id: randomHex(this.deps.random, 64),
         egress: index === egress?.index ? reserved : null,
       }))
       ports = this.#capacity.reserve(wanted)

@@ -53,7 +53,6 @@ interface Created {
 }
 
 export class EndpointRecords {
-  readonly #deps: EndpointRecordsOptions
   readonly #removals: RemovalQueue
   readonly #commits: CallBatcher<EndpointSpec, { endpoints: EndpointRecord[]; revision: number }>
   readonly #attaches: CallBatcher<EndpointRecord, void>
@@ -66,20 +65,19 @@ export class EndpointRecords {
   /** The ids of the endpoints whose removal this node is requesting. */
   readonly #removing = new Set<string>()
 
-  constructor(options: EndpointRecordsOptions) {
-    this.#deps = options
-    this.#removals = new RemovalQueue(options.clock, (endpoints) =>
-      this.#removeTogether(endpoints).then(() => options.dataplane.settled() ?? undefined),
+  constructor(private readonly deps: EndpointRecordsOptions) {
+    this.#removals = new RemovalQueue(deps.clock, (endpoints) =>
+      this.#removeTogether(endpoints).then(() => deps.dataplane.settled() ?? undefined),
     )
     this.#commits = new CallBatcher({
       defer: (run) => setImmediate(run),
-      call: (specs) => options.contact.call(() => options.cluster.createEndpoints(specs)),
+      call: (specs) => deps.contact.call(() => deps.cluster.createEndpoints(specs)),
       isIndividual: (error) => asOvlError(error).kind !== "unavailable" && !mayHaveSucceeded(error),
     })
     // The endpoints of one commit reach this batcher in the same turn of the event loop, so a microtask gathers them.
     this.#attaches = new CallBatcher({
       defer: (run) => queueMicrotask(run),
-      call: (endpoints) => options.dataplane.attacher.attach(endpoints),
+      call: (endpoints) => deps.dataplane.attacher.attach(endpoints),
       isIndividual: () => true,
     })
   }
@@ -94,7 +92,7 @@ export class EndpointRecords {
    * the cluster, the kernel and `alongside`.
    */
   async create(wanted: (EndpointSpec & { id: string })[], alongside: () => Promise<void>): Promise<Created> {
-    const { replica, dataplane } = this.#deps
+    const { replica, dataplane } = this.deps
     const attaching = dataplane.presence.beginAttach(wanted)
     for (const { id } of wanted) this.#creating.add(id)
     let created = false
@@ -132,12 +130,12 @@ export class EndpointRecords {
    */
   async #saveForBoot(endpoints: readonly EndpointRecord[]): Promise<void> {
     for (const { netns } of endpoints) await this.forgetPredecessors(netns)
-    if (endpoints.some((each) => lifecycleOf(each).onLoss === "recreate")) await this.#deps.saveClusterState()
+    if (endpoints.some((each) => lifecycleOf(each).onLoss === "recreate")) await this.deps.saveClusterState()
   }
 
   /** See `PendingRemovals.forgetPredecessors`. */
   forgetPredecessors(netns: string | null): Promise<void> {
-    return this.#deps.pendingRemovals.forgetPredecessors(netns)
+    return this.deps.pendingRemovals.forgetPredecessors(netns)
   }
 
   /**
@@ -145,7 +143,7 @@ export class EndpointRecords {
    * or with 0. `LabelRules` repeats and reports an addition that fails.
    */
   async #addLabelRules(endpoints: readonly EndpointRecord[]): Promise<number> {
-    const { cluster, replica } = this.#deps
+    const { cluster, replica } = this.deps
     const revisions = endpoints
       .filter((endpoint) => missingRules(replica.clusterState, endpoint).length > 0)
       .map(({ id }) =>
@@ -162,7 +160,7 @@ export class EndpointRecords {
    * with a revision that has them, or with 0. A container of Docker gets its labels only after the attach.
    */
   async #awaitLabelServices(endpoints: readonly EndpointRecord[]): Promise<number> {
-    const { pendingRules, replica } = this.#deps
+    const { pendingRules, replica } = this.deps
     const ids = endpoints.filter((each) => hasServiceLabels(each.labels)).map(({ id }) => id)
     if (ids.length === 0) return 0
     await pendingRules.wait(ids)
@@ -171,12 +169,12 @@ export class EndpointRecords {
 
   async #program(endpoints: EndpointRecord[], mayRetry = true): Promise<void> {
     // A link that is being deleted may still have a name, an index or a VNI that these need.
-    await this.#deps.dataplane.settled()
+    await this.deps.dataplane.settled()
     try {
       await this.#attaches.add(endpoints)
     } catch (error) {
       if (!mayRetry || asOvlError(error).code !== "vni_taken_on_host") throw error
-      await sleep(this.#deps.clock, VNI_RELEASE_WAIT_MS)
+      await sleep(this.deps.clock, VNI_RELEASE_WAIT_MS)
       await this.#program(endpoints, false)
     }
   }
@@ -186,7 +184,7 @@ export class EndpointRecords {
    * returns its promise. Errors: those of the kernel and the disk.
    */
   async createHere(endpoints: EndpointRecord[]): Promise<void> {
-    const { dataplane, unreported } = this.#deps
+    const { dataplane, unreported } = this.deps
     const attaching = dataplane.presence.beginAttach(endpoints)
     try {
       for (const endpoint of endpoints) unreported.put(endpoint)
@@ -207,7 +205,7 @@ export class EndpointRecords {
 
   #emitUp({ name, ip, tenant }: EndpointRecord): void {
     const message = `endpoint ${name} is up${ip ? ` at ${ip}` : ""}`
-    this.#deps.events.emit("endpoint_up", message, { endpoint: name, ...(ip && { ip }) }, tenantOf({ tenant }))
+    this.deps.events.emit("endpoint_up", message, { endpoint: name, ...(ip && { ip }) }, tenantOf({ tenant }))
   }
 
   /**
@@ -219,7 +217,7 @@ export class EndpointRecords {
     call: () => Promise<{ revision: number }>,
     change: (before: EndpointRecord) => EndpointRecord,
   ) {
-    const { unreported, contact, replica } = this.#deps
+    const { unreported, contact, replica } = this.deps
     try {
       if (contact.isUp && !unreported.has(id)) return await replica.waitForRevision((await contact.call(call)).revision)
     } catch (error) {
@@ -236,12 +234,12 @@ export class EndpointRecords {
     try {
       // Only attaches to the same networks share a wait, so that a lagging node delays only the networks that it is on.
       const { lagging } = await this.#waits.run(`${revision} ${networkIds}`, () =>
-        this.#deps.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }),
+        this.deps.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }),
       )
       this.reportLagging(endpoints[0]!, lagging, "is not programmed yet on")
       return lagging.length === 0
     } catch (error) {
-      this.#deps.log.warn("cannot check whether the other nodes have programmed the endpoint", {
+      this.deps.log.warn("cannot check whether the other nodes have programmed the endpoint", {
         why: asOvlError(error).message,
       })
       return false
@@ -253,9 +251,9 @@ export class EndpointRecords {
    */
   async #undo(ids: string[]): Promise<void> {
     try {
-      await this.#requestRemoval(ids, () => this.#deps.cluster.removeEndpoints(ids))
+      await this.#requestRemoval(ids, () => this.deps.cluster.removeEndpoints(ids))
     } catch (error) {
-      this.#deps.log.warn("cannot undo an attach, will retry", { why: asOvlError(error).message })
+      this.deps.log.warn("cannot undo an attach, will retry", { why: asOvlError(error).message })
       this.#withdraw(ids)
     }
   }
@@ -265,9 +263,9 @@ export class EndpointRecords {
    * changes nothing if the removal cannot be saved.
    */
   #withdraw(ids: readonly string[], { delayMs = 0, needsDisk = false } = {}): void {
-    this.#deps.pendingRemovals.add(ids, delayMs, { needsDisk })
-    this.#deps.unreported.forget(ids)
-    this.#deps.replica.removeEndpoints(ids)
+    this.deps.pendingRemovals.add(ids, delayMs, { needsDisk })
+    this.deps.unreported.forget(ids)
+    this.deps.replica.removeEndpoints(ids)
   }
 
   /** Emits the event `nodes_lagging` with the message "endpoint NAME `what` NODES", unless no node lags. */
@@ -275,7 +273,7 @@ export class EndpointRecords {
     if (lagging.length === 0) return
     const nodes = lagging.join(", ")
     const message = `endpoint ${endpoint} ${what} ${nodes}`
-    this.#deps.events.emit("nodes_lagging", message, { endpoint, nodes }, tenantOf({ tenant }))
+    this.deps.events.emit("nodes_lagging", message, { endpoint, nodes }, tenantOf({ tenant }))
   }
 
   /**
@@ -287,8 +285,8 @@ export class EndpointRecords {
     if (endpoints.length === 0) return
     if (endsNamespace) for (const endpoint of endpoints) this.#ending.add(endpoint)
     await this.#removals.add(endpoints)
-    const { revision } = this.#deps.replica.clusterState
-    const { pendingRemovals } = this.#deps
+    const { revision } = this.deps.replica.clusterState
+    const { pendingRemovals } = this.deps
     const ids = endpoints.map(({ id }) => id)
     if (endsNamespace) pendingRemovals.namespacesEnded(endpoints)
     // A removal without a server is already queued, and the other nodes cannot learn of it yet.
@@ -297,7 +295,7 @@ export class EndpointRecords {
       await Promise.all([kept, this.awaitOtherNodes(endpoints, revision)])
     }
     for (const { name, ip, tenant } of endpoints)
-      this.#deps.events.emit(
+      this.deps.events.emit(
         "endpoint_gone",
         `endpoint ${name} removed`,
         { endpoint: name, ...(ip && { ip }) },
@@ -307,13 +305,13 @@ export class EndpointRecords {
 
   /** Whether this node has asked for the endpoint's removal. Ask while the cluster state applies that removal. */
   isRemovedHere(id: string): boolean {
-    return this.#removing.has(id) || this.#deps.pendingRemovals.has(id)
+    return this.#removing.has(id) || this.deps.pendingRemovals.has(id)
   }
 
   async #requestRemoval(ids: readonly string[], request: () => Promise<{ revision: number }>): Promise<void> {
     for (const id of ids) this.#removing.add(id)
     try {
-      await this.#deps.replica.waitForRevision((await request()).revision)
+      await this.deps.replica.waitForRevision((await request()).revision)
     } finally {
       for (const id of ids) this.#removing.delete(id)
     }
@@ -321,7 +319,7 @@ export class EndpointRecords {
 
   /** Removes the endpoints in one call. Without a server they are removed here at once, and from the cluster later. */
   async #removeTogether(endpoints: EndpointRecord[]): Promise<void> {
-    const { cluster, contact, unreported, log } = this.#deps
+    const { cluster, contact, unreported, log } = this.deps
     const ids = endpoints.map((each) => each.id)
     const needsDisk = endpoints.some((each) => !this.#ending.has(each))
     // The report of an endpoint that no server knows yet may be under way, so its removal is sent later.

@@ -37,20 +37,17 @@ export interface HostAttachmentsOptions extends Pick<AgentContext, "nodeId" | "c
 }
 
 export class HostAttachments {
-  readonly #deps: HostAttachmentsOptions
   /** One attach at a time, so that each sees the subnets of those before it. */
   readonly #queue = new KeyedQueue()
 
-  constructor(options: HostAttachmentsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: HostAttachmentsOptions) {}
 
   /**
    * Attaches the host itself to a network. Errors: options_conflict, expose_invalid (usage), already_connected,
    * host_subnet_overlap, ifname_taken (conflict), host_guard_refused, and those of the cluster.
    */
   async attach(spec: AttachSpec): Promise<EndpointRecord> {
-    const { clusterState, nodeId, endpoints, dataplane } = this.#deps
+    const { clusterState, nodeId, endpoints, dataplane } = this.deps
     checkOptions(spec)
     const host = { expose: parseExposedPorts(spec.expose ?? []) }
     return this.#queue.run("", async () => {
@@ -73,13 +70,13 @@ export class HostAttachments {
 
   attachProblems({ host, networkId }: EndpointRecord): Problem[] {
     if (!host) return []
-    const { clusterState, kernel } = this.#deps
+    const { clusterState, kernel } = this.deps
     const subnets = kernel.subnetsContainedByGuard().filter((each) => subnetsOf(clusterState, networkId).includes(each))
     return unencryptedHostWarnings(subnets, "after a detach, and at a boot without the service of `ovl install`")
   }
 
   problems(): Problem[] {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     return hostEndpoints(clusterState, nodeId).flatMap(({ workload, networkId, ifname }) => {
       const network = clusterState.networks.get(networkId)
       const overlap = network && this.#overlapOf(network, ifname)
@@ -92,7 +89,7 @@ export class HostAttachments {
   }
 
   #requireJoinable(network: NetworkRecord): void {
-    const { clusterState, nodeId, kernel } = this.#deps
+    const { clusterState, nodeId, kernel } = this.deps
     const refusal = (why: string) => `cannot attach the host: ${why}`
     if (hasNoSubnet(network))
       throw conflictingOptions(`network ${network.name} has no subnet`, "choose another network")
@@ -128,7 +125,7 @@ export class HostAttachments {
   }
 
   #usedPrefixes({ id: networkId, tenant }: NetworkRecord, ifname: string | null) {
-    const { clusterState, nodeId, kernel } = this.#deps
+    const { clusterState, nodeId, kernel } = this.deps
     const used = (text: string, what: string) => ({ prefix: prefixOf(text), what })
     const others = hostEndpoints(clusterState, nodeId).filter((each) => each.networkId !== networkId)
     // The observation of any interface has the addresses and routes of all others.

@@ -40,15 +40,12 @@ interface Forwarding {
 export type LoopbackPortProxyOptions = Pick<AgentContext, "clock" | "log">
 
 export class LoopbackPortProxy {
-  readonly #deps: LoopbackPortProxyOptions
   readonly #listeners = new Map<string, Listener>()
   /** Failures that were logged already, by forwarding. */
   readonly #logged = new Set<string>()
   #loggedTooMany = false
 
-  constructor(options: LoopbackPortProxyOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: LoopbackPortProxyOptions) {}
 
   /** Forwards exactly these ports. A port that was in use is tried again with the next call. */
   update(published: readonly PublishedPort[], hasTunnel = false): void {
@@ -61,7 +58,7 @@ export class LoopbackPortProxy {
     )
     const tooMany = forwardings.length > LOOPBACK_PORTS_MAX
     if (tooMany && !this.#loggedTooMany)
-      this.#deps.log.warn("too many published ports for ::1", { ports: forwardings.length, max: LOOPBACK_PORTS_MAX })
+      this.deps.log.warn("too many published ports for ::1", { ports: forwardings.length, max: LOOPBACK_PORTS_MAX })
     this.#loggedTooMany = tooMany
     for (const key of this.#logged) if (!wanted.has(key)) this.#logged.delete(key)
     for (const [key, listener] of this.#listeners) if (!wanted.has(key)) this.#close(key, listener)
@@ -84,11 +81,11 @@ export class LoopbackPortProxy {
       if (this.#logged.has(key)) return
       this.#logged.add(key)
       const { host, port } = forwarding
-      this.#deps.log.warn("cannot listen for a published port", { host, port, why: messageOf(error) })
+      this.deps.log.warn("cannot listen for a published port", { host, port, why: messageOf(error) })
     }
     try {
       const isTcp = forwarding.protocol === "tcp"
-      this.#listeners.set(key, isTcp ? openTcp(forwarding, failed) : openUdp(forwarding, this.#deps.clock))
+      this.#listeners.set(key, isTcp ? openTcp(forwarding, failed) : openUdp(forwarding, this.deps.clock))
     } catch (error) {
       failed(error)
     }

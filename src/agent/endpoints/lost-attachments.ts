@@ -53,7 +53,6 @@ export interface LostAttachmentsOptions
 }
 
 export class LostAttachments {
-  readonly #deps: LostAttachmentsOptions
   readonly #file: StateFile<z.infer<typeof fileSchema>>
   /**
    * This node's attached endpoints by id. The cluster state no longer has their records when it reports their removal.
@@ -62,16 +61,15 @@ export class LostAttachments {
   /** The endpoints that were lost because their network was removed, oldest first. */
   #losses: Loss[]
 
-  constructor(options: LostAttachmentsOptions) {
-    this.#deps = options
-    const content = () => (this.#losses.length > 0 ? { clusterId: options.clusterId, losses: this.#losses } : null)
-    this.#file = options.stateFiles.open(STATE_FILES.lostAttachments, fileSchema, { content })
+  constructor(private readonly deps: LostAttachmentsOptions) {
+    const content = () => (this.#losses.length > 0 ? { clusterId: deps.clusterId, losses: this.#losses } : null)
+    this.#file = deps.stateFiles.open(STATE_FILES.lostAttachments, fileSchema, { content })
     const file = this.#file.load()
-    this.#losses = file?.clusterId === options.clusterId ? file.losses : []
+    this.#losses = file?.clusterId === deps.clusterId ? file.losses : []
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const { clusterState, nodeId, clock } = this.#deps
+    const { clusterState, nodeId, clock } = this.deps
     const hasNetworks = snapshot || changes.some(({ type }) => type === "network")
     const changed = changes
       .filter(({ type, id, value }) => type === "endpoint" && (value?.nodeId === nodeId || this.#attached.has(id)))
@@ -114,7 +112,7 @@ export class LostAttachments {
     try {
       this.#file.save()
     } catch (error) {
-      throw dataDirError(this.#deps.stateFiles.dataDir, error)
+      throw dataDirError(this.deps.stateFiles.dataDir, error)
     }
     return true
   }
@@ -128,7 +126,7 @@ export class LostAttachments {
   problems(): Problem[] {
     this.#drop((loss) => this.#hasEnded(loss))
     return this.#losses.flatMap((loss) => {
-      const { clusterState } = this.#deps
+      const { clusterState } = this.deps
       const isRemoved = !clusterState.networks.has(loss.endpoint.networkId)
       const blocks = this.#blockedBy(loss).length > 0
       if ((!isRemoved && !blocks) || this.#hasLostTenant(loss)) return []
@@ -142,20 +140,20 @@ export class LostAttachments {
    * every removal counts that this node has not asked for.
    */
   #isLost({ endpoint, network }: Omit<Loss, "noticed">): boolean {
-    if (!this.#deps.clusterState.networks.has(endpoint.networkId)) return true
-    return network.closedEgress === true && !this.#deps.isRemovedHere(endpoint.id)
+    if (!this.deps.clusterState.networks.has(endpoint.networkId)) return true
+    return network.closedEgress === true && !this.deps.isRemovedHere(endpoint.id)
   }
 
   /** Returns the remaining endpoints whose egress the loss blocks. */
   #blockedBy({ endpoint, network }: Loss): EndpointRecord[] {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     if (!network.closedEgress) return []
     return clusterState.endpointsOfNode(nodeId).filter((each) => isOfSameHolder(endpoint, each))
   }
 
   /** A workload of `run` gets its network back by itself, and the router of a route ends with its route. */
   #remember(endpoint: EndpointRecord): void {
-    const record = this.#deps.clusterState.networks.get(endpoint.networkId)
+    const record = this.deps.clusterState.networks.get(endpoint.networkId)
     if (!record || kindOf(endpoint) === "workload" || kindOf(endpoint) === "route") return
     const { name, tenant, secure, closed, closedTo, closedEgress, internal } = record
     const network = { name, tenant, secure, closed, closedTo, closedEgress, internal }
@@ -163,24 +161,24 @@ export class LostAttachments {
   }
 
   #creationOf(tenant: string): string | undefined {
-    return this.#deps.clusterState.records("tenants").get(foldName(tenant))?.created
+    return this.deps.clusterState.records("tenants").get(foldName(tenant))?.created
   }
 
   #isAttachedAgain({ endpoint, network }: Loss): boolean {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const isOnNetwork = ({ networkId }: EndpointRecord) => isNamed(network, clusterState.nameOf("networks", networkId))
     return clusterState.endpointsOfWorkloadOn(nodeId, endpoint.workload, network.tenant).some(isOnNetwork)
   }
 
   #hasLostTenant({ network, tenantCreated }: Loss): boolean {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     if (!mayServe(clusterState.nodes.get(nodeId) ?? {}, network.tenant)) return true
     return clusterState.revision > 0 && this.#creationOf(network.tenant) !== tenantCreated
   }
 
   #hasEnded(loss: Loss): boolean {
     const { endpoint, network, noticed } = loss
-    const { kernel, clock } = this.#deps
+    const { kernel, clock } = this.deps
     const { netns, netnsId } = endpoint
     // A container of Docker outlives its tenant, so its egress has to stay blocked.
     if (network.closedEgress && isOfDockerDriver(endpoint) && netns && kernel.identify(netns) === netnsId) return false
@@ -196,7 +194,7 @@ export class LostAttachments {
     this.#losses = this.#losses.filter((loss) => !dropped.includes(loss))
     this.#file.changed()
     const reopened = dropped.flatMap((loss) => this.#blockedBy(loss))
-    if (reopened.length > 0) this.#deps.onReopened(reopened)
+    if (reopened.length > 0) this.deps.onReopened(reopened)
     return true
   }
 }

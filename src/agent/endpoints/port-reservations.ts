@@ -30,13 +30,10 @@ export interface PortReservationsOptions {
 }
 
 export class PortReservations {
-  readonly #deps: PortReservationsOptions
   /** The port mappings of attaches in progress, each with its workload. No other attach may publish these ports. */
   readonly #reserved = new Map<PortMapping, WorkloadName>()
 
-  constructor(options: PortReservationsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: PortReservationsOptions) {}
 
   /**
    * Reserves the ports for this workload until `release`. If `areBound` is true, the caller itself listens on the
@@ -53,8 +50,8 @@ export class PortReservations {
       for (const mapping of mappings) this.#reserved.delete(mapping)
     }
     if (mappings.length === 0) return { release }
-    const taken = this.#taken(tenantOf(workload), areBound ? [] : this.#deps.listeners(), replaced)
-    const addresses = mappings.some(({ address }) => address !== null) ? this.#deps.addresses() : []
+    const taken = this.#taken(tenantOf(workload), areBound ? [] : this.deps.listeners(), replaced)
+    const addresses = mappings.some(({ address }) => address !== null) ? this.deps.addresses() : []
     try {
       for (const mapping of mappings) {
         if (!isOnHost(mapping, addresses)) throw addressNotLocal(mapping)
@@ -72,8 +69,8 @@ export class PortReservations {
 
   /** Returns the ports that a new mapping must avoid. It reads the host's sockets, which takes some ten milliseconds. */
   unavailable(): HostPorts[] {
-    const taken = this.#taken(DEFAULT_TENANT, this.#deps.listeners(), [])
-    return [...taken.map(({ ports }) => ports), ...this.#deps.servicePorts()]
+    const taken = this.#taken(DEFAULT_TENANT, this.deps.listeners(), [])
+    return [...taken.map(({ ports }) => ports), ...this.deps.servicePorts()]
   }
 
   #taken(
@@ -83,7 +80,7 @@ export class PortReservations {
   ): { ports: HostPorts; owner: string }[] {
     const taken: { ports: HostPorts; owner: string }[] = []
     const ownerOf = (other: WorkloadName) => (tenantOf(other) === tenant ? `workload ${other.name}` : "another tenant")
-    for (const endpoint of this.#deps.endpoints())
+    for (const endpoint of this.deps.endpoints())
       if (!replaced.includes(endpoint))
         for (const mapping of hostPortsOf(endpoint))
           taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
@@ -92,7 +89,7 @@ export class PortReservations {
     // IPv6 until that endpoint is removed.
     const proxied = replaced.flatMap(({ egress, ports = [] }) => (egress?.ip6 ? ports : []))
     const isProxied = (ports: HostPorts) =>
-      [...this.#deps.servicePorts(), ...proxied].some((each) => mappingsOverlap(each, ports))
+      [...this.deps.servicePorts(), ...proxied].some((each) => mappingsOverlap(each, ports))
     for (const { protocol, address, port, onlyFamily } of listeners) {
       const ports = { protocol, address: onlyFamily ? ANY_ADDRESS[onlyFamily] : address, hostPort: port, count: 1 }
       if (address !== IPV6_LOOPBACK || !isProxied(ports)) taken.push({ ports, owner: "a program of this host" })

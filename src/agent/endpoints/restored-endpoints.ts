@@ -20,14 +20,12 @@ export interface RestoredEndpointsOptions
 }
 
 export class RestoredEndpoints {
-  readonly #deps: RestoredEndpointsOptions
   readonly #recording: Job
   /** Workloads whose new namespaces no server has recorded yet, by `workloadKey`. */
   readonly #unrecorded = new Map<string, { workload: WorkloadName; isRetry: boolean }>()
 
-  constructor(options: RestoredEndpointsOptions) {
-    this.#deps = options
-    this.#recording = new Job(() => this.#recordAll(), { retry: { clock: options.clock, ms: RECORD_RETRY_MS } })
+  constructor(private readonly deps: RestoredEndpointsOptions) {
+    this.#recording = new Job(() => this.#recordAll(), { retry: { clock: deps.clock, ms: RECORD_RETRY_MS } })
   }
 
   /**
@@ -35,7 +33,7 @@ export class RestoredEndpoints {
    * firewall.
    */
   settled(): Promise<void> | null {
-    return this.#deps.dataplane.settled()
+    return this.deps.dataplane.settled()
   }
 
   /**
@@ -43,7 +41,7 @@ export class RestoredEndpoints {
    * before a workload's command starts.
    */
   reattached(): Promise<void> {
-    return this.#deps.dataplane.attacher.reattached()
+    return this.deps.dataplane.attacher.reattached()
   }
 
   /**
@@ -51,7 +49,7 @@ export class RestoredEndpoints {
    * owns.
    */
   of({ name, tenant }: WorkloadName): EndpointRecord[] {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     return clusterState
       .endpointsOfWorkloadOn(nodeId, name, tenant)
       .filter((each) => lifecycleOf(each).onRestore === "rebind")
@@ -59,7 +57,7 @@ export class RestoredEndpoints {
 
   /** Keeps reconciles and withdrawals away from the workloads' endpoints, until the returned function is called. */
   hold(workloads: readonly WorkloadName[]): () => void {
-    return this.#deps.dataplane.presence.beginAttach(workloads.flatMap((workload) => this.of(workload))).settle
+    return this.deps.dataplane.presence.beginAttach(workloads.flatMap((workload) => this.of(workload))).settle
   }
 
   /**
@@ -72,7 +70,7 @@ export class RestoredEndpoints {
     workloads: readonly (WorkloadName & { netns: string; networks?: { id: string }[] })[],
     hasNewNamespace: boolean,
   ): void {
-    const { kernel, clusterState, dataplane } = this.#deps
+    const { kernel, clusterState, dataplane } = this.deps
     const moved: EndpointRecord[] = []
     for (const { name, tenant, netns, networks } of workloads) {
       const netnsId = kernel.identify(netns)
@@ -110,7 +108,7 @@ export class RestoredEndpoints {
   }
 
   async #recordOne(workload: WorkloadName, isRetry: boolean): Promise<void> {
-    const { kernel, cluster, log } = this.#deps
+    const { kernel, cluster, log } = this.deps
     const updates = this.of(workload).flatMap(({ id, netns, netnsId }) => {
       const found = netns === null ? null : kernel.identify(netns)
       return found === null || found === netnsId ? [] : [{ id, netnsId: found }]

@@ -44,15 +44,13 @@ export interface SecureContainersOptions extends Pick<AgentContext, "nodeId" | "
 }
 
 export class SecureContainers {
-  readonly #deps: SecureContainersOptions
   readonly #file: StateFile<SecureMark[]>
   /** The records of the containers that were on a secure network, oldest first. */
   #marks: SecureMark[]
 
-  constructor(options: SecureContainersOptions) {
-    this.#deps = options
+  constructor(private readonly deps: SecureContainersOptions) {
     const content = () => (this.#marks.length > 0 ? this.#marks : null)
-    this.#file = options.stateFiles.open(STATE_FILES.secureContainers, z.array(markSchema), { content })
+    this.#file = deps.stateFiles.open(STATE_FILES.secureContainers, z.array(markSchema), { content })
     this.#marks = this.#file.load() ?? []
   }
 
@@ -66,7 +64,7 @@ export class SecureContainers {
    * version attached. Call with each batch after the cluster state has applied it.
    */
   applyBatch({ changes }: ChangeBatch): void {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     for (const { type, id, value } of changes) {
       if (type === "endpoint" && value?.nodeId === nodeId) this.#follow(value)
       if (type === "network" && value?.wasUnencrypted)
@@ -90,7 +88,7 @@ export class SecureContainers {
     try {
       if (this.#file.isChanged) this.#file.save()
     } catch (error) {
-      throw dataDirError(this.#deps.stateFiles.dataDir, error)
+      throw dataDirError(this.deps.stateFiles.dataDir, error)
     }
   }
 
@@ -108,7 +106,7 @@ export class SecureContainers {
    * network from secure to plain while it keeps its id.
    */
   #hasBeenOn({ id }: NetworkRecord, owner: EndpointOwner, names: readonly string[]): boolean {
-    const entries = this.#deps.former.all.filter(({ networkId }) => networkId === id)
+    const entries = this.deps.former.all.filter(({ networkId }) => networkId === id)
     return entries.some(({ containerId, name }) => containerId === owner.id || name === names[0])
   }
 
@@ -143,7 +141,7 @@ export class SecureContainers {
 
   problems(): Problem[] {
     return this.#marks.flatMap((mark) => {
-      const successor = mark.refused && plainSuccessor(this.#deps.clusterState, mark.network)
+      const successor = mark.refused && plainSuccessor(this.deps.clusterState, mark.network)
       return successor ? problemOfTenant(problemFromError(refusal(mark, successor), "warning"), successor.tenant) : []
     })
   }
@@ -154,7 +152,7 @@ export class SecureContainers {
    */
   #follow(endpoint: EndpointRecord): void {
     const attachment = attachmentOf(endpoint)
-    const network = this.#deps.clusterState.networks.get(endpoint.networkId)
+    const network = this.deps.clusterState.networks.get(endpoint.networkId)
     if (!network || attachment.kind !== "container" || !attachment.owner.id) return
     const { owner } = attachment
     const isSame = (each: SecureMark) => isOn(each, qualifiedName(network)) && isOf(each, owner, [])
@@ -170,7 +168,7 @@ export class SecureContainers {
     this.#marks.push(mark)
     this.#file.changed()
     if (this.#marks.length <= MARKS_MAX) return
-    const running = new Set(this.#deps.clusterState.endpointsOfNode(this.#deps.nodeId).map((each) => each.owner?.id))
+    const running = new Set(this.deps.clusterState.endpointsOfNode(this.deps.nodeId).map((each) => each.owner?.id))
     const oldest = this.#marks.find((each) => each !== mark && !running.has(each.id))
     this.forget((each) => each === oldest)
   }

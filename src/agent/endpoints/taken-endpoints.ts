@@ -50,7 +50,6 @@ export interface TakenEndpointsOptions
 }
 
 export class TakenEndpoints {
-  readonly #deps: TakenEndpointsOptions
   readonly #file: StateFile<z.infer<typeof fileSchema>>
   readonly #acknowledging: Job
   /** The endpoints that this node has lost to takeovers, oldest first. At most TAKEOVERS_MAX are kept. */
@@ -59,15 +58,14 @@ export class TakenEndpoints {
   #pending = new Set<string>()
   #isSynced = false
 
-  constructor(options: TakenEndpointsOptions) {
-    this.#deps = options
-    const content = () => (this.#losses.length > 0 ? { clusterId: options.clusterId, losses: this.#losses } : null)
-    this.#file = options.stateFiles.open(STATE_FILES.takenOver, fileSchema, { content })
+  constructor(private readonly deps: TakenEndpointsOptions) {
+    const content = () => (this.#losses.length > 0 ? { clusterId: deps.clusterId, losses: this.#losses } : null)
+    this.#file = deps.stateFiles.open(STATE_FILES.takenOver, fileSchema, { content })
     this.#acknowledging = new Job(() => this.#tryAcknowledge(), {
-      retry: { clock: options.clock, ms: ACKNOWLEDGE_RETRY_MS },
+      retry: { clock: deps.clock, ms: ACKNOWLEDGE_RETRY_MS },
     })
     const file = this.#file.load()
-    this.#losses = file?.clusterId === options.clusterId ? file.losses : []
+    this.#losses = file?.clusterId === deps.clusterId ? file.losses : []
   }
 
   /** True if the workload must not join the network again by itself. */
@@ -85,7 +83,7 @@ export class TakenEndpoints {
     const isAsking = (id: string) =>
       owner?.id
         ? owner.id === id
-        : this.#deps.former.all.some(({ containerId, manager }) => containerId === id && manager === "docker")
+        : this.deps.former.all.some(({ containerId, manager }) => containerId === id && manager === "docker")
     return this.#lossesOf(takeOver, networkId).some(({ containerId }) => containerId && isAsking(containerId))
   }
 
@@ -110,7 +108,7 @@ export class TakenEndpoints {
    * file cannot be written.
    */
   eraseForeignRecords(): void {
-    this.#losses = this.#losses.filter(({ networkId }) => this.#deps.clusterState.networks.has(networkId))
+    this.#losses = this.#losses.filter(({ networkId }) => this.deps.clusterState.networks.has(networkId))
     this.#file.save()
   }
 
@@ -132,7 +130,7 @@ export class TakenEndpoints {
 
   /** Warns of the revoked WireGuard clients of all nodes that have not acknowledged the revocation. */
   #unconfirmedDetaches(): Problem[] {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     return [...clusterState.records("takeovers").values()].flatMap(({ isRevoked, workload, node, networkId }) => {
       const network = clusterState.networks.get(networkId)
       return isRevoked && network ? problemOfTenant(unconfirmedDetach(workload, node), network.tenant) : []
@@ -141,13 +139,13 @@ export class TakenEndpoints {
 
   #lossProblems(): Problem[] {
     const shown = this.#losses.filter(
-      (each) => !each.isDismissed && this.#deps.clusterState.networks.has(each.networkId),
+      (each) => !each.isDismissed && this.deps.clusterState.networks.has(each.networkId),
     )
     return shown.map((loss) => {
       const { workload, network, by, created } = loss
       const why = `node ${by} took its endpoint over at ${created}, while this node counted as failed`
       const disconnect = `\`ovl network disconnect ${network} ${workload}\``
-      const hint = this.#deps.hasWorkload(workloadOf(loss))
+      const hint = this.deps.hasWorkload(workloadOf(loss))
         ? `remove it with \`ovl rm --force ${workload}\`, or keep it without the network: ${disconnect}`
         : `stop it here if it still runs; ${disconnect} clears this warning`
       const message = `${takenText(loss)} is disconnected: ${why}`
@@ -164,12 +162,12 @@ export class TakenEndpoints {
   }
 
   #takeovers(): TakeoverRecord[] {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     return [...clusterState.records("takeovers").values()].filter((each) => each.nodeId === nodeId)
   }
 
   #noteTakeovers(): void {
-    const { former, events, clusterState } = this.#deps
+    const { former, events, clusterState } = this.deps
     const takeovers = this.#takeovers()
     for (const takeover of takeovers.filter(({ id }) => !this.#pending.has(id))) {
       const entries = former.all.filter((each) => hasAddressOf(takeover, each))
@@ -190,7 +188,7 @@ export class TakenEndpoints {
   }
 
   #isConnectedAgain({ id, workload, tenant, networkId }: Loss): boolean {
-    const { clusterState, nodeId, unreported } = this.#deps
+    const { clusterState, nodeId, unreported } = this.deps
     return clusterState
       .endpointsOfWorkloadOn(nodeId, workload, tenant)
       .some((each) => each.networkId === networkId && each.id !== id && !unreported.has(each.id))
@@ -203,14 +201,14 @@ export class TakenEndpoints {
       await this.#acknowledge(takeovers)
     } catch (error) {
       const { kind, message: why } = asOvlError(error)
-      this.#deps.log[kind === "unavailable" ? "debug" : "warn"]("cannot acknowledge a takeover, will retry", { why })
+      this.deps.log[kind === "unavailable" ? "debug" : "warn"]("cannot acknowledge a takeover, will retry", { why })
     }
     // Run the job again: it then sees in the cluster state whether takeovers are left to acknowledge.
     return "again"
   }
 
   async #acknowledge(takeovers: readonly TakeoverRecord[]): Promise<void> {
-    const { nodeId, clusterState, cluster, records, former, saveClusterState, isInSync } = this.#deps
+    const { nodeId, clusterState, cluster, records, former, saveClusterState, isInSync } = this.deps
     this.#file.save()
     former.save()
     // The node may still keep such endpoints although the cluster lacks them: a container has started or changed
@@ -218,7 +216,7 @@ export class TakenEndpoints {
     const kept = clusterState.endpointsOfNode(nodeId).filter((endpoint) => {
       const held = { networkId: endpoint.networkId, addresses: addressesOf(endpoint).map(bareIp) }
       const isTaken = (each: TakeoverRecord) => each.id === endpoint.id || hasAddressOf(each, held)
-      return this.#deps.unreported.has(endpoint.id) && takeovers.some(isTaken)
+      return this.deps.unreported.has(endpoint.id) && takeovers.some(isTaken)
     })
     await records.remove(kept)
     // A reboot without a server must not find the endpoints in the cache.

@@ -27,24 +27,21 @@ export interface Lag {
 type Attached = Pick<EndpointRecord, "id" | "networkId" | "workload">
 
 export class UnconfirmedAttaches {
-  readonly #deps: UnconfirmedAttachesOptions
   /** The lag of each endpoint, by its id. An entry ends when it is read, or after its endpoint is gone. */
   readonly #lags = new Map<string, Lag>()
 
-  constructor(options: UnconfirmedAttachesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: UnconfirmedAttachesOptions) {}
 
   /** Records the outcome of the waits of an attach. */
   record(endpoints: readonly Attached[], lag: Lag): void {
     if (lag.revision === null && lag.withoutTunnel.length === 0) return
-    for (const id of this.#lags.keys()) if (!this.#deps.clusterState.endpoints.has(id)) this.#lags.delete(id)
+    for (const id of this.#lags.keys()) if (!this.deps.clusterState.endpoints.has(id)) this.#lags.delete(id)
     for (const { id } of endpoints) this.#lags.set(id, lag)
   }
 
   /** Waits for the tunnels of endpoints that a restart has kept, as their attach did, and records the outcome. */
   async recordKept(endpoints: readonly Attached[]): Promise<void> {
-    const withoutTunnel = (await this.#deps.tunnel?.awaitHandshakes(endpoints.map(({ networkId }) => networkId))) ?? []
+    const withoutTunnel = (await this.deps.tunnel?.awaitHandshakes(endpoints.map(({ networkId }) => networkId))) ?? []
     this.record(endpoints, { revision: null, withoutTunnel })
   }
 
@@ -71,7 +68,7 @@ export class UnconfirmedAttaches {
 
   async #findLagging(networkIds: string[], revision: number) {
     try {
-      const { lagging } = await this.#deps.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: SECOND_WAIT_MS })
+      const { lagging } = await this.deps.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: SECOND_WAIT_MS })
       if (lagging.length === 0) return null
       const hint = "workloads on these nodes may not reach it yet; see `ovl status` there"
       return { why: `nodes have not confirmed its endpoint: ${lagging.join(", ")}`, hint }
@@ -82,7 +79,7 @@ export class UnconfirmedAttaches {
   }
 
   async #findWithoutTunnel(networkIds: string[], names: string[]) {
-    const { tunnel, clusterState, nodeId } = this.#deps
+    const { tunnel, clusterState, nodeId } = this.deps
     const unconfirmed = (await tunnel?.awaitUnconfirmed(networkIds, names, SECOND_WAIT_MS)) ?? []
     if (unconfirmed.length === 0) return null
     const self = clusterState.nameOf("nodes", nodeId)

@@ -18,16 +18,13 @@ export class EventBus {
   #history: EventView[] = []
   /** The number of events in `#history`, by tenant. */
   readonly #counts = new Map<string | undefined, number>()
-  readonly #clock: Clock
-  readonly #log: Log
-  readonly #node: string
 
   /** `node` is this node's name. */
-  constructor(clock: Clock, log: Log, node: string) {
-    this.#node = node
-    this.#clock = clock
-    this.#log = log
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly log: Log,
+    private readonly node: string,
+  ) {}
 
   /**
    * Emits an event. `type` is a stable code, and `message` a sentence. Only administrators see an event without
@@ -35,14 +32,14 @@ export class EventBus {
    */
   emit(type: EventType, message: string, fields: Record<string, string> = {}, tenant?: string): void {
     const event: EventView = {
-      time: new Date(this.#clock.now()).toISOString(),
-      node: this.#node,
+      time: new Date(this.clock.now()).toISOString(),
+      node: this.node,
       type,
       message,
       ...(tenant && { tenant }),
       fields,
     }
-    this.#log.info(message, { event: type, ...fields, ...tenantField(tenant) })
+    this.log.info(message, { event: type, ...fields, ...tenantField(tenant) })
     this.#history.push(event)
     this.#count(event, 1)
     if (this.#history.length > EVENT_HISTORY_MAX_EVENTS) this.#dropOne()

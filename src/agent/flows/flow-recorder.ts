@@ -31,7 +31,6 @@ interface FlowRecorderOptions extends NetworkRecorderOptions, EgressRecorderOpti
 }
 
 export class FlowRecorder implements Component {
-  readonly #deps: FlowRecorderOptions
   /** The recorders by network id. */
   readonly #recorders = new Map<string, NetworkRecorder>()
   readonly #egress = new Map<string, EgressRecorder>()
@@ -44,13 +43,12 @@ export class FlowRecorder implements Component {
    * Construct the recorder before the data plane starts. The data plane recreates missing namespaces, which hides that
    * flows were lost.
    */
-  constructor(options: FlowRecorderOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#readAll())
-    this.#egressReader = new FlowReader(options, HOST_NAMESPACE, () => [...this.#egress.values()])
-    options.kernel.flows.beforeRemoval = (netns, what) => this.#readLast(netns, what)
-    options.edge.onChange((before, after) => this.#followWorkload(before, after))
-    for (const name of options.stateFiles.list(STATE_FILES.flows)) {
+  constructor(private readonly deps: FlowRecorderOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#readAll())
+    this.#egressReader = new FlowReader(deps, HOST_NAMESPACE, () => [...this.#egress.values()])
+    deps.kernel.flows.beforeRemoval = (netns, what) => this.#readLast(netns, what)
+    deps.edge.onChange((before, after) => this.#followWorkload(before, after))
+    for (const name of deps.stateFiles.list(STATE_FILES.flows)) {
       const [, id, egress] = /^([0-9a-f]{64})(-egress)?\.json$/.exec(name) ?? []
       if (id && egress) this.#addEgress(id)
       else if (id) this.#add(id)
@@ -66,7 +64,7 @@ export class FlowRecorder implements Component {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const toRead = new Set<NetworkRecorder>()
     if (this.#isSynced && (snapshot || changes.some(({ type }) => type === "network" || type === "tenant")))
       this.#passOnRecordings()
@@ -88,7 +86,7 @@ export class FlowRecorder implements Component {
     }
     // A workload that one network already records does not change when another begins to record it.
     if (changes.some(({ type, value }) => type === "network" && value && recordsEgress(value)))
-      for (const workload of this.#deps.edge.workloads()) this.#setWorkload(workload)
+      for (const workload of this.deps.edge.workloads()) this.#setWorkload(workload)
     if (this.#isSynced) readTables(toRead)
     this.networksChanged()
   }
@@ -113,12 +111,12 @@ export class FlowRecorder implements Component {
 
   /** Records the name servers of its own that a workload's lookup is meant for, as `addLookup` records the name. */
   addNameServers(endpointId: string, servers: readonly string[]): void {
-    for (const { networkId, workload } of this.#deps.edge.workloadOf(endpointId)?.endpoints ?? [])
+    for (const { networkId, workload } of this.deps.edge.workloadOf(endpointId)?.endpoints ?? [])
       for (const server of servers) this.#egress.get(networkId)?.addNameServer(workload, server)
   }
 
   async answer(request: FlowsRequest): Promise<FlowsAnswer | null> {
-    const { clusterState, isLocal, stoppedOn } = this.#deps
+    const { clusterState, isLocal, stoppedOn } = this.deps
     const recorder = (request.egress ? this.#egress : this.#recorders).get(request.networkId)
     if (recorder) {
       const answer = await recorder.answer(request)
@@ -133,7 +131,7 @@ export class FlowRecorder implements Component {
 
   /** Deletes the recorded flows of networks that no longer exist. Throws the system's error. */
   eraseForeignRecords(): void {
-    for (const each of this.#all()) if (!this.#deps.clusterState.networks.has(each.networkId)) this.#discard(each)
+    for (const each of this.#all()) if (!this.deps.clusterState.networks.has(each.networkId)) this.#discard(each)
   }
 
   async close(): Promise<void> {
@@ -146,7 +144,7 @@ export class FlowRecorder implements Component {
   }
 
   #follow(id: string): void {
-    const network = this.#deps.clusterState.networks.get(id)
+    const network = this.deps.clusterState.networks.get(id)
     for (const recording of [this.#egress.get(id), this.#recorders.get(id)]) {
       recording?.noteLineage()
       if (recording && !(network ? isWanted(recording, network) : recording.lineage)) this.#tryDiscard(recording)
@@ -160,7 +158,7 @@ export class FlowRecorder implements Component {
    * other network of the same name ends them, as after `ovl network rm`, and so does the removal of their tenant.
    */
   #passOnRecordings(): void {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     for (const former of this.#all()) {
       if (!former.lineage || clusterState.networks.has(former.networkId)) continue
       const { name, tenant } = former.lineage
@@ -191,7 +189,7 @@ export class FlowRecorder implements Component {
 
   #setWorkload(workload: EdgeWorkload): void {
     if (this.#timer.isClosed) return
-    for (const { id } of recordingNetworks(this.#deps.clusterState, workload.endpoints))
+    for (const { id } of recordingNetworks(this.deps.clusterState, workload.endpoints))
       (this.#egress.get(id) ?? this.#addEgress(id)).setWorkload(workload, { isStarting: !this.#isSynced })
   }
 
@@ -203,19 +201,19 @@ export class FlowRecorder implements Component {
   }
 
   #hasEndpoint(id: string): boolean {
-    return [...this.#deps.clusterState.nodesOf(id)].includes(this.#deps.nodeId)
+    return [...this.deps.clusterState.nodesOf(id)].includes(this.deps.nodeId)
   }
 
   #add(id: string, predecessor?: Recording): NetworkRecorder {
     this.#timer.setUnlessPending(READ_INTERVAL_MS)
-    return this.#recorders.getOrInsertComputed(id, () => new NetworkRecorder(this.#deps, id, predecessor))
+    return this.#recorders.getOrInsertComputed(id, () => new NetworkRecorder(this.deps, id, predecessor))
   }
 
   #addEgress(id: string, predecessor?: Recording): EgressRecorder {
     this.#timer.setUnlessPending(READ_INTERVAL_MS)
     return this.#egress.getOrInsertComputed(
       id,
-      () => new EgressRecorder(this.#deps, id, this.#egressReader, predecessor),
+      () => new EgressRecorder(this.deps, id, this.#egressReader, predecessor),
     )
   }
 
@@ -227,7 +225,7 @@ export class FlowRecorder implements Component {
     try {
       if (recording && this.#isSynced) this.#discard(recording)
     } catch (error) {
-      this.#deps.log.warn("cannot remove recorded flows", { why: messageOf(error) })
+      this.deps.log.warn("cannot remove recorded flows", { why: messageOf(error) })
     }
   }
 
@@ -244,10 +242,10 @@ export class FlowRecorder implements Component {
       for (const recording of recordings) {
         await recording.save()
         const { networkId: id, isUnused } = recording
-        if (isUnused && !this.#hasEndpoint(id) && this.#deps.stoppedOn(id).length === 0) this.#tryDiscard(recording)
+        if (isUnused && !this.#hasEndpoint(id) && this.deps.stoppedOn(id).length === 0) this.#tryDiscard(recording)
       }
     }
-    if (this.#all().length > 0) this.#timer.set(aligned(this.#deps.clock, READ_INTERVAL_MS))
+    if (this.#all().length > 0) this.#timer.set(aligned(this.deps.clock, READ_INTERVAL_MS))
   }
 }
 

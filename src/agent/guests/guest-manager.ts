@@ -44,7 +44,6 @@ interface Guest {
 }
 
 export class GuestManager {
-  readonly #deps: GuestManagerOptions
   /** The guests by endpoint id, in the order of their last checks. */
   readonly #guests = new Map<string, Guest>()
   /** Tap devices whose attach is in progress. */
@@ -52,9 +51,8 @@ export class GuestManager {
   #isChecking = false
   readonly #timer: Timer
 
-  constructor(options: GuestManagerOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#checkNext())
+  constructor(private readonly deps: GuestManagerOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#checkNext())
   }
 
   /**
@@ -64,9 +62,9 @@ export class GuestManager {
   async attach(tap: string, spec: ContainerAttach): Promise<EndpointRecord> {
     checkSpec(tap, spec)
     const user = spec.user === undefined ? {} : { uid: resolveUser(spec.user).uid }
-    await this.#deps.dataplane.settled()
+    await this.deps.dataplane.settled()
     if (this.#isInUse(tap)) throw tapTaken(tap)
-    this.#deps.kernel.guests.requireFreeTap(tap)
+    this.deps.kernel.guests.requireFreeTap(tap)
     this.#attaching.add(tap)
     try {
       const owner = {
@@ -76,13 +74,13 @@ export class GuestManager {
         ...user,
         ...(spec.egress === false && { noEgress: true }),
       }
-      const netns = this.#deps.daemonNamespaces.ensure(tapNamespace(tap))
-      const endpoint = await attachByName(this.#deps, { ...spec, name: spec.name ?? tap, netns, owner })
+      const netns = this.deps.daemonNamespaces.ensure(tapNamespace(tap))
+      const endpoint = await attachByName(this.deps, { ...spec, name: spec.name ?? tap, netns, owner })
       const { failure } = this.#ensure(endpoint, tap)
       // Update the guests without egress, whose DHCP leases depend on the other guests.
       this.#check(this.#endpoints().filter((each) => each.owner?.noEgress && this.#isOutdated(each)))
       if (failure === null) return endpoint
-      await this.#deps.endpoints.detach(endpoint.id)
+      await this.deps.endpoints.detach(endpoint.id)
       throw failure
     } catch (error) {
       this.#remove((each) => each === tap)
@@ -98,7 +96,7 @@ export class GuestManager {
   check(): void {
     this.#check(
       this.#endpoints().filter(
-        (each) => this.#guests.get(each.id)?.failure !== null || this.#deps.daemonNamespaces.isLost(each),
+        (each) => this.#guests.get(each.id)?.failure !== null || this.deps.daemonNamespaces.isLost(each),
       ),
     )
   }
@@ -109,9 +107,9 @@ export class GuestManager {
     this.#isChecking = true
     try {
       const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
-      this.#deps.daemonNamespaces.restore(endpoints)
+      this.deps.daemonNamespaces.restore(endpoints)
       // A deferred reconcile ends with another check, which then sets the guests up.
-      if (this.#deps.dataplane.reconciler.isDeferred) return
+      if (this.deps.dataplane.reconciler.isDeferred) return
       for (const endpoint of endpoints) this.#ensure(endpoint, endpoint.tap)
     } finally {
       this.#isChecking = false
@@ -122,7 +120,7 @@ export class GuestManager {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     for (const id of snapshot ? this.#guests.keys() : changes.map((change) => change.id)) {
       const guest = this.#guests.get(id)
-      if (!guest || this.#deps.clusterState.endpoints.has(id)) continue
+      if (!guest || this.deps.clusterState.endpoints.has(id)) continue
       guest.listeners?.close()
       this.#guests.delete(id)
       this.#removeInBackground(guest)
@@ -134,7 +132,7 @@ export class GuestManager {
   }
 
   #removeInBackground({ tap, listeners }: Guest): void {
-    const { kernel, dataplane } = this.#deps
+    const { kernel, dataplane } = this.deps
     const isMeant = (each: string) => each === tap
     const ns = listeners?.state.networkNamespace
     // An error is ignored here, because `#remove` meets the same error and reports it.
@@ -168,7 +166,7 @@ export class GuestManager {
   }
 
   #endpoints(): EndpointOfKind<"guest">[] {
-    return endpointsOfKind(this.#deps.clusterState.endpointsOfNode(this.#deps.nodeId), "guest")
+    return endpointsOfKind(this.deps.clusterState.endpointsOfNode(this.deps.nodeId), "guest")
   }
 
   #isInUse(tap: string): boolean {
@@ -176,7 +174,7 @@ export class GuestManager {
   }
 
   #isOutdated(endpoint: EndpointRecord): boolean {
-    const state = desiredGuest(this.#deps.clusterState, endpoint, this.#deps.searchDomains())
+    const state = desiredGuest(this.deps.clusterState, endpoint, this.deps.searchDomains())
     return !Bun.deepEquals(this.#guests.get(endpoint.id)?.listeners?.state, state)
   }
 
@@ -191,7 +189,7 @@ export class GuestManager {
     } catch (error) {
       const failure = tapFailure(guest.tap, error)
       if (failure.message !== guest.failure?.message)
-        this.#deps.log.error("cannot set up a tap device", { why: failure.message })
+        this.deps.log.error("cannot set up a tap device", { why: failure.message })
       guest.failure = failure
     }
     return guest
@@ -204,13 +202,13 @@ export class GuestManager {
 
   #checkNext(): void {
     const [id = ""] = this.#guests.keys()
-    const endpoint = this.#deps.clusterState.endpoints.get(id)
+    const endpoint = this.deps.clusterState.endpoints.get(id)
     if (endpoint) this.#check([endpoint])
     this.#scheduleCheck()
   }
 
   #program(guest: Guest, endpoint: EndpointRecord): void {
-    const { clusterState, kernel, searchDomains, events, clock } = this.#deps
+    const { clusterState, kernel, searchDomains, events, clock } = this.deps
     const state = desiredGuest(clusterState, endpoint, searchDomains())
     if (state === null) return
     const written = kernel.guests.ensure(state)
@@ -230,10 +228,10 @@ export class GuestManager {
   /** Removes the matching tap devices. `leftNetwork` is the namespace of a network that has no guest any more. */
   #remove(isMeant: (tap: string) => boolean, leftNetwork?: string): void {
     try {
-      this.#deps.kernel.guests.remove(isMeant)
-      if (leftNetwork) this.#deps.kernel.guests.releaseNetwork(leftNetwork)
+      this.deps.kernel.guests.remove(isMeant)
+      if (leftNetwork) this.deps.kernel.guests.releaseNetwork(leftNetwork)
     } catch (error) {
-      this.#deps.log.error("cannot remove a tap device", { why: messageOf(error) })
+      this.deps.log.error("cannot remove a tap device", { why: messageOf(error) })
     }
   }
 }

@@ -25,16 +25,14 @@ export interface LimitedListenerOptions {
 }
 
 export class LimitedListener {
-  readonly #deps: LimitedListenerOptions
   readonly #socket: FrameListener
   #filter: Uint8Array
   #frames = 0
   #cancelWindow = () => {}
 
   /** Opens the packet socket. Throws `LinuxError`. */
-  constructor(options: LimitedListenerOptions) {
-    const { state, sockets, condition, bufferBytes, onFrame, onFailed } = options
-    this.#deps = options
+  constructor(private readonly deps: LimitedListenerOptions) {
+    const { state, sockets, condition, bufferBytes, onFrame, onFailed } = deps
     this.#filter = this.#compile(condition)
     this.#socket = sockets.listenFrames({
       ns: tapNamespace(state.tap),
@@ -53,7 +51,7 @@ export class LimitedListener {
 
   setCondition(condition: Condition): void {
     this.#filter = this.#compile(condition)
-    if (this.#frames < this.#deps.framesPerSecondMax) this.#socket.setFilter(this.#filter)
+    if (this.#frames < this.deps.framesPerSecondMax) this.#socket.setFilter(this.#filter)
   }
 
   close(): void {
@@ -65,12 +63,12 @@ export class LimitedListener {
    * Compiles the socket filter. It excludes the host's own frames, as from a DHCP client that tries every interface.
    */
   #compile(condition: Condition): Uint8Array {
-    const isOfHost = hasMac("src", guestVethMac(this.#deps.state.endpointId))
+    const isOfHost = hasMac("src", guestVethMac(this.deps.state.endpointId))
     return compileFilter(all(not(OUTGOING), condition, not(isOfHost)), ETHERNET_BYTES + ETHERNET_MTU_BYTES)
   }
 
   #admitsFrame(): boolean {
-    const { clock, framesPerSecondMax } = this.#deps
+    const { clock, framesPerSecondMax } = this.deps
     this.#frames++
     if (this.#frames === 1)
       this.#cancelWindow = clock.after(1_000, () => {

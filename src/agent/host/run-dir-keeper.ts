@@ -25,14 +25,12 @@ export interface RunDirKeeperOptions extends Pick<AgentContext, "runDir" | "data
 }
 
 export class RunDirKeeper {
-  readonly #options: RunDirKeeperOptions
   readonly #timer: Timer
   readonly #changes: FileReplacements
   #checking: Promise<void> | null = null
   #hasFailed = false
 
-  constructor(options: RunDirKeeperOptions) {
-    this.#options = options
+  constructor(private readonly options: RunDirKeeperOptions) {
     this.#changes = new FileReplacements([pidFile(options.runDir)])
     this.#timer = new Timer(options.clock, () => {
       this.#checking = this.#check()
@@ -48,11 +46,11 @@ export class RunDirKeeper {
     this.#changes.close()
     if (this.#checking === null) return
     await this.#checking
-    await this.#restore(this.#options.state)
+    await this.#restore(this.options.state)
   }
 
   async #check(): Promise<void> {
-    const { clock, state, socket } = this.#options
+    const { clock, state, socket } = this.options
     // The watch begins first, so that a deletion during the check is not missed.
     let hasChanged = false
     const isWatched = this.#changes.whenReplaced(() => {
@@ -65,7 +63,7 @@ export class RunDirKeeper {
 
   /** Runs each step, also after a failure, unless another daemon has the directory. A lasting failure is logged once. */
   async #restore(steps: readonly RestoreFiles[]): Promise<void> {
-    const { log, runDir } = this.#options
+    const { log, runDir } = this.options
     const restored: string[] = []
     const failures: string[] = []
     for (const step of [() => this.#restoreOwnFiles(), ...steps]) {
@@ -84,7 +82,7 @@ export class RunDirKeeper {
   }
 
   #restoreOwnFiles(): string[] {
-    const { runDir, dataDir, lock } = this.#options
+    const { runDir, dataDir, lock } = this.options
     if (!existsSync(workloadsDir(runDir))) prepareRunDir(runDir)
     const restored = lock.restore() ? [pidFile(runDir)] : []
     if (existsSync(dataDirFile(runDir))) return restored

@@ -21,15 +21,11 @@ export interface DaemonNamespacesOptions extends Pick<AgentContext, "nodeId" | "
 }
 
 export class DaemonNamespaces {
-  readonly #deps: DaemonNamespacesOptions
-
-  constructor(options: DaemonNamespacesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: DaemonNamespacesOptions) {}
 
   /** Creates the namespace if it is missing, and returns its path. Errors: those of the kernel. */
   ensure(ns: NamespacePath): NamespacePath {
-    const { kernel } = this.#deps
+    const { kernel } = this.deps
     if (kernel.identify(ns) !== null) return ns
     kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
     // Turn forwarding off: a new namespace may inherit it from the host, and gets its interfaces before its filter.
@@ -42,7 +38,7 @@ export class DaemonNamespaces {
    * Whether the endpoint's namespace is missing or was replaced. It stays true until the cluster records the new one.
    */
   isLost({ netns, netnsId }: EndpointRecord): boolean {
-    return this.#deps.kernel.identify(netns!) !== netnsId
+    return this.deps.kernel.identify(netns!) !== netnsId
   }
 
   /**
@@ -50,7 +46,7 @@ export class DaemonNamespaces {
    * (`DataPlane.reconciler.isDeferred`) and ends with `onReconciled`. Never throws.
    */
   restore(endpoints: readonly EndpointRecord[]): void {
-    const { restoredEndpoints, log } = this.#deps
+    const { restoredEndpoints, log } = this.deps
     try {
       const lost = endpoints.filter((each) => this.isLost(each))
       restoredEndpoints.rebind(
@@ -68,7 +64,7 @@ export class DaemonNamespaces {
    * attach. Call only when the cluster state has caught up with the cluster. Never throws.
    */
   removeUnused(program: NamespaceProgram, isKept: (ns: NamespacePath) => boolean): void {
-    const { clusterState, nodeId, kernel, log } = this.#deps
+    const { clusterState, nodeId, kernel, log } = this.deps
     const used = new Set(clusterState.endpointsOfNode(nodeId).map(namespaceProgramOf))
     try {
       kernel.daemonNamespaces.remove((ns) => isDaemonNamespace(ns, [program]) && !used.has(ns) && !isKept(ns))

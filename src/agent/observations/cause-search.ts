@@ -56,17 +56,14 @@ export interface CauseSearchOptions {
 }
 
 export class QueuedCauseSearch implements CauseSearch {
-  readonly #options: CauseSearchOptions
   #last: Promise<unknown> = Promise.resolve()
   #queued = 0
 
-  constructor(options: CauseSearchOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: CauseSearchOptions) {}
 
   async find(packets: readonly SoughtPacket[], send?: () => Promise<unknown>): Promise<FoundCause | null> {
     if (this.#queued >= QUEUED_SEARCHES_MAX) return null
-    const { clock } = this.#options
+    const { clock } = this.options
     const deadline = clock.monotonic() + SEARCH_WAIT_MS
     this.#queued++
     const search = this.#last
@@ -77,7 +74,7 @@ export class QueuedCauseSearch implements CauseSearch {
   }
 
   async #search(packets: readonly SoughtPacket[], send?: () => Promise<unknown>): Promise<FoundCause | null> {
-    const { clock, kernel, log } = this.#options
+    const { clock, kernel, log } = this.options
     // The probe is expected to fail, so its result and its error are ignored.
     const sendBriefly = send && (() => waitAtMost(clock, SEND_WAIT_MS, send()).catch(() => {}))
     try {

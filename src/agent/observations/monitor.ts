@@ -58,7 +58,6 @@ export interface MonitorOptions {
 }
 
 export class Monitor {
-  readonly #options: MonitorOptions
   readonly #timer: Timer
   #last: ProbeResult & { at: number | null } = { state: "not_observed", detail: "not probed yet", at: null }
   #cause: { found: FoundCause | null; searchedAt: number } | null = null
@@ -72,8 +71,7 @@ export class Monitor {
   #wasActive = false
   #isResting = false
 
-  constructor(options: MonitorOptions) {
-    this.#options = options
+  constructor(private readonly options: MonitorOptions) {
     this.#timer = new Timer(options.clock, () => this.#probe())
   }
 
@@ -84,7 +82,7 @@ export class Monitor {
 
   observation(): Observation {
     const { state, detail, at } = this.#last
-    return { ...this.#options.subject, state, detail, observedAt: at === null ? null : new Date(at).toISOString() }
+    return { ...this.options.subject, state, detail, observedAt: at === null ? null : new Date(at).toISOString() }
   }
 
   /** Asks for a probe soon. Call it to start the monitor, and whenever something suggests that the state has changed. */
@@ -96,7 +94,7 @@ export class Monitor {
   /** Records that users' traffic has worked, which postpones the next idle probe. It never ends a failure by itself. */
   sawWorking(detail: string): void {
     if (this.#isProbing || this.#isSuspected || this.#failedProbes > 0) return
-    this.#last = { state: "working", detail, at: this.#options.clock.now() }
+    this.#last = { state: "working", detail, at: this.options.clock.now() }
     this.#schedule()
   }
 
@@ -117,8 +115,8 @@ export class Monitor {
   }
 
   #schedule(since?: number): void {
-    const { clock } = this.#options
-    const idleMs = Math.max(this.#options.idleMs, this.#isResting ? RESTING_MS : 0)
+    const { clock } = this.options
+    const idleMs = Math.max(this.options.idleMs, this.#isResting ? RESTING_MS : 0)
     const pauseMs = this.#failedProbes > 0 && this.#failedProbes < FAILED_PROBES_MIN ? CONFIRM_MS : RECHECK_MS
     const isUrgent = this.#isSuspected || this.#failedProbes > 0
     this.#timer.set(
@@ -127,7 +125,7 @@ export class Monitor {
   }
 
   async #probe(): Promise<void> {
-    const { clock, probe, onChange } = this.#options
+    const { clock, probe, onChange } = this.options
     this.#isProbing = true
     this.#isSuspected = false
     this.#wasActive = false
@@ -149,11 +147,11 @@ export class Monitor {
     if (this.#failedProbes === 0 || detail !== this.#last.detail) this.#cause = null
     if (this.#failedProbes >= FAILED_PROBES_MIN && !this.#timer.isClosed) await this.#searchCause()
     if (this.#failedProbes === 0 || this.#failedProbes >= FAILED_PROBES_MIN)
-      this.#last = { state, detail, at: state === "not_observed" ? null : this.#options.clock.now() }
+      this.#last = { state, detail, at: state === "not_observed" ? null : this.options.clock.now() }
   }
 
   async #searchCause(): Promise<void> {
-    const { clock, findCause } = this.#options
+    const { clock, findCause } = this.options
     if (this.#cause !== null && clock.monotonic() - this.#cause.searchedAt < CAUSE_MAX_AGE_MS) return
     // A search that fails leaves the cause unknown, and the symptom is still reported.
     const found = (await findCause?.().catch(() => null)) ?? null

@@ -22,19 +22,17 @@ const NEIGHBOUR_DISCOVERY = [135, 136]
 const MAC_BYTES = 6
 
 export class AddressConflict {
-  readonly #deps: Pick<AgentContext, "kernel" | "clock">
   readonly #timer: Timer
   #watch: { address: string; socket: OpenSocket } | null = null
   #seen: { cause: FoundCause; at: number } | null = null
 
-  constructor(options: Pick<AgentContext, "kernel" | "clock">) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#stop())
+  constructor(private readonly deps: Pick<AgentContext, "kernel" | "clock">) {
+    this.#timer = new Timer(deps.clock, () => this.#stop())
   }
 
   /** The machine that has lately used the watched address, or null. */
   get cause(): FoundCause | null {
-    return this.#seen && this.#deps.clock.monotonic() - this.#seen.at < WATCH_MS ? this.#seen.cause : null
+    return this.#seen && this.deps.clock.monotonic() - this.#seen.at < WATCH_MS ? this.#seen.cause : null
   }
 
   /** Starts or prolongs the watch. */
@@ -54,7 +52,7 @@ export class AddressConflict {
   }
 
   #listen(address: string): OpenSocket | null {
-    const { kernel, clock } = this.#deps
+    const { kernel, clock } = this.deps
     const facts = kernel.hostFacts()
     const device = deviceWithAddress(facts, address)
     if (device === null || device === "lo") return null

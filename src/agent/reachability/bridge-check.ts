@@ -50,20 +50,18 @@ interface Crossing extends BridgeCrossing {
 
 export class BridgeCheck {
   readonly counters = new ProbeCounters()
-  readonly #deps: BridgeCheckOptions
-  readonly #networkId: string
   /** The position of the first probed workload among the network's workloads on this node. */
   #first = 0
   #lost: Crossing | undefined
 
-  constructor(options: BridgeCheckOptions, networkId: string) {
-    this.#deps = options
-    this.#networkId = networkId
-  }
+  constructor(
+    private readonly deps: BridgeCheckOptions,
+    private readonly networkId: string,
+  ) {}
 
   probe(): ProbeResult {
-    const { clusterState, kernel, dataplane, hasInjectedFaults } = this.#deps
-    const network = clusterState.networks.get(this.#networkId)
+    const { clusterState, kernel, dataplane, hasInjectedFaults } = this.deps
+    const network = clusterState.networks.get(this.networkId)
     if (!network || hasNoSubnet(network))
       return notObserved("workloads of a network without a subnet would get the probes")
     if (hasInjectedFaults()) return notObserved("the lab has faults between workloads")
@@ -98,16 +96,16 @@ export class BridgeCheck {
   /** Searches for what has stopped a frame of the last probe. */
   async findCause(): Promise<FoundCause | null> {
     const lost = this.#lost
-    const netns = hiddenNamespace(this.#networkId)
+    const netns = hiddenNamespace(this.networkId)
     if (!lost) return null
-    return this.#deps.causes.find([{ ...packetOf(lost), netns }], async () => this.#cross([lost]))
+    return this.deps.causes.find([{ ...packetOf(lost), netns }], async () => this.#cross([lost]))
   }
 
   /** Sends the probes, and counts those that pass. */
   #cross(crossings: readonly Crossing[]): CrossingOutcome[] {
-    const { clusterState, kernel } = this.#deps
-    const outcomes = kernel.bridgeProber.cross(hiddenNamespace(this.#networkId), crossings)
-    const hasProxy = !clusterState.networks.get(this.#networkId)?.multicast
+    const { clusterState, kernel } = this.deps
+    const outcomes = kernel.bridgeProber.cross(hiddenNamespace(this.networkId), crossings)
+    const hasProxy = !clusterState.networks.get(this.networkId)?.multicast
     for (const { entry, exit, probe } of crossings.filter((_, at) => outcomes[at] === "passed")) {
       const bytes = bridgeProbeFrame(probe).length
       // A vxlan device with `proxy` consumes ARP without counting it (arp_reduce in vxlan_core.c).
@@ -121,11 +119,11 @@ export class BridgeCheck {
 
   /** Returns the next workloads of this node, and the vxlan device if the network has an endpoint elsewhere. */
   #ends(): End[] {
-    const { clusterState, nodeId } = this.#deps
-    const subnets = subnetsOf(clusterState, this.#networkId)
+    const { clusterState, nodeId } = this.deps
+    const subnets = subnetsOf(clusterState, this.networkId)
     const endOf = (endpoint: EndpointRecord) => ({ mac: endpoint.mac, addresses: addressesOf(endpoint).map(bareIp) })
     // The namespace of a guest or a WireGuard client passes frames on, whatever their MAC is.
-    const all = [...clusterState.indexOfNode(nodeId).byNetwork.get(this.#networkId)].filter(
+    const all = [...clusterState.indexOfNode(nodeId).byNetwork.get(this.networkId)].filter(
       (endpoint) => endpoint.netns !== null && !isBehindNamespace(endpoint),
     )
     this.#first = all.length > PROBED_PORTS_MAX ? this.#first % all.length : 0
@@ -139,7 +137,7 @@ export class BridgeCheck {
         netns: each.netns,
       }
     })
-    const remote = Iterator.from(clusterState.endpointsOf(this.#networkId)).find((each) => each.nodeId !== nodeId)
+    const remote = Iterator.from(clusterState.endpointsOf(this.networkId)).find((each) => each.nodeId !== nodeId)
     return remote
       ? [...local, { ...endOf(remote), id: null, name: "other nodes", port: VXLAN_NAME, netns: null }]
       : local

@@ -45,7 +45,6 @@ interface WatchedBridge {
 }
 
 export class BridgeWatch {
-  readonly #deps: BridgeWatchOptions
   readonly #bridges = new Map<string, WatchedBridge>()
   readonly #timer: Timer
   readonly #nextLook: Timer
@@ -56,10 +55,9 @@ export class BridgeWatch {
   /** The networks that the daemon has found at its start, until their first look. They are not new. */
   #atStart = new Set<string>()
 
-  constructor(options: BridgeWatchOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#turn())
-    this.#nextLook = new Timer(options.clock, () => this.#lookAtNext())
+  constructor(private readonly deps: BridgeWatchOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#turn())
+    this.#nextLook = new Timer(deps.clock, () => this.#lookAtNext())
   }
 
   clusterStateSynced(): void {
@@ -98,18 +96,18 @@ export class BridgeWatch {
 
   /** Returns the local networks that have traffic to carry, which takes two endpoints. */
   #networks(): NetworkRecord[] {
-    const { clusterState, dataplane } = this.#deps
+    const { clusterState, dataplane } = this.deps
     return [...dataplane.networks.ids()].flatMap(
       (id) => (this.#hasTwoEndpoints(id) && clusterState.networks.get(id)) || [],
     )
   }
 
   #hasTwoEndpoints(networkId: string): boolean {
-    return !Iterator.from(this.#deps.clusterState.endpointsOf(networkId)).drop(1).next().done
+    return !Iterator.from(this.deps.clusterState.endpointsOf(networkId)).drop(1).next().done
   }
 
   #turn(): void {
-    const ids = new Set(this.#deps.dataplane.networks.ids())
+    const ids = new Set(this.deps.dataplane.networks.ids())
     for (const [id, { monitor, isProbed }] of this.#bridges) {
       if (ids.has(id) && isProbed === this.#hasTwoEndpoints(id)) continue
       monitor.close()
@@ -124,10 +122,10 @@ export class BridgeWatch {
   /** Looks at the next networks of the turn, up to the first active one. Removed networks are skipped. */
   #lookAtNext(): void {
     while (this.#due.length > 0 && this.#looksLeft > 0) {
-      const network = this.#deps.clusterState.networks.get(this.#due.shift()!)
+      const network = this.deps.clusterState.networks.get(this.#due.shift()!)
       if (!network) continue
       const isActive = this.#look(network)
-      this.#deps.onLook(network.id, isActive)
+      this.deps.onLook(network.id, isActive)
       this.#looksLeft -= isActive ? 1 : 1 / IDLE_LOOKS_PER_ACTIVE
       if (isActive) return this.#nextLook.set(LOOK_PAUSE_MS)
     }
@@ -135,7 +133,7 @@ export class BridgeWatch {
 
   /** Asks for a probe if something has happened at the bridge since the last one. Returns false if the bridge is idle. */
   #look(network: NetworkRecord): boolean {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const bridge = this.#bridges.getOrInsertComputed(network.id, () => this.#watch(network))
     if (bridge.looksToSkip-- > 0) return true
     const ports = [...clusterState.indexOfNode(nodeId).byNetwork.get(network.id)].length
@@ -148,16 +146,16 @@ export class BridgeWatch {
   }
 
   #watch(network: NetworkRecord): WatchedBridge {
-    const check = new BridgeCheck(this.#deps, network.id)
+    const check = new BridgeCheck(this.deps, network.id)
     const probe = async () => {
       // The probe hides earlier frames and changes from the next look.
-      this.#deps.onLook(network.id, true)
+      this.deps.onLook(network.id, true)
       const result = check.probe()
       // The probe's own frames are no reason for another probe.
       bridge.activity = this.#activityOf(network.id)
       return result
     }
-    const options = { clock: this.#deps.clock, subject: subjectOf(network), idleMs: IDLE_PROBE_MS }
+    const options = { clock: this.deps.clock, subject: subjectOf(network), idleMs: IDLE_PROBE_MS }
     const monitor = new Monitor({ ...options, probe, findCause: () => check.findCause() })
     const isProbed = this.#hasTwoEndpoints(network.id)
     const bridge: WatchedBridge = { monitor, counters: check.counters, activity: null, looksToSkip: 0, isProbed }
@@ -165,7 +163,7 @@ export class BridgeWatch {
   }
 
   #activityOf(networkId: string): string {
-    return tryOr("", () => this.#deps.kernel.bridgeProber.activity(hiddenNamespace(networkId)))
+    return tryOr("", () => this.deps.kernel.bridgeProber.activity(hiddenNamespace(networkId)))
   }
 }
 

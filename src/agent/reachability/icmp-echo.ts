@@ -53,7 +53,6 @@ class EchoSeries {
   readonly finished: Promise<void>
   /** Ends the series early. */
   readonly finish: () => void
-  readonly #deps: EchoOptions
   readonly #to: Uint8Array
   /** Distinguishes replies to this ping from those to other pings. */
   readonly #mark: { family: Family; identifier: number; token: Uint8Array }
@@ -61,14 +60,13 @@ class EchoSeries {
   #missing: number
   #cancelTimer: () => void = () => {}
 
-  constructor(options: EchoOptions) {
-    this.#deps = options
-    this.#missing = options.count
-    this.#to = ipBytes(options.to)
+  constructor(private readonly deps: EchoOptions) {
+    this.#missing = deps.count
+    this.#to = ipBytes(deps.to)
     this.family = this.#to.length === 4 ? 4 : 6
-    const drawn = options.random.bytes(2)
+    const drawn = deps.random.bytes(2)
     const identifier = (drawn[0]! << 8) | drawn[1]!
-    this.#mark = { family: this.family, identifier, token: options.random.bytes(ECHO_TOKEN_BYTES) }
+    this.#mark = { family: this.family, identifier, token: deps.random.bytes(ECHO_TOKEN_BYTES) }
     const { promise, resolve } = Promise.withResolvers<void>()
     this.finished = promise
     this.finish = () => {
@@ -79,7 +77,7 @@ class EchoSeries {
 
   /** Sends the first request, and the others at the interval. */
   start(socket: IcmpSocket): void {
-    const { clock, count, intervalMs } = this.#deps
+    const { clock, count, intervalMs } = this.deps
     const sequence = this.replies.length + 1
     const reply: PingReply = { seq: sequence, ms: null, why: null }
     this.replies.push(reply)
@@ -95,7 +93,7 @@ class EchoSeries {
   }
 
   receive(packet: Uint8Array): void {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const answer = decodeEcho(packet, this.#mark)
     const reply = answer && this.replies[answer.sequence - 1]
     // Only the first answer or error for a request counts.
@@ -107,7 +105,7 @@ class EchoSeries {
   #settle(reply: PingReply, ms: number | null, why: string | null): void {
     reply.ms = ms
     reply.why = why
-    this.#deps.onReply?.({ ...reply })
+    this.deps.onReply?.({ ...reply })
     if (--this.#missing === 0) this.finish()
   }
 }

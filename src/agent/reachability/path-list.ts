@@ -46,23 +46,20 @@ export interface PathListOptions extends Pick<AgentContext, "nodeId" | "clusterS
 }
 
 export class PathList {
-  readonly #deps: PathListOptions
   /** The history of the path to each peer, by node id. */
   #history = new Map<string, PathHistory>()
   readonly #measured = new Map<string, { mtu: number | null; dueAt: number }>()
   #measuring = 0
   #report: Promise<void> | null = null
 
-  constructor(options: PathListOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: PathListOptions) {}
 
   /**
    * Writes the faults of the paths to peers (VXLAN blocked, low MTU) to this node's record if they have changed. Never
    * rejects; the next call repeats a failed write.
    */
   update(): Promise<void> {
-    const { clusterState, nodeId, cluster, log } = this.#deps
+    const { clusterState, nodeId, cluster, log } = this.deps
     const self = clusterState.nodes.get(nodeId)
     if (this.#report || self?.state !== "member") return this.#report ?? Promise.resolve()
     const entries = this.#entries(self)
@@ -79,7 +76,7 @@ export class PathList {
 
   /** Probes the tunnels that are to replace plain VXLAN, once they have a session. Call it after each reconcile of the tunnel. */
   tryTunnels(): void {
-    const { clusterState, prober, tunnel } = this.#deps
+    const { clusterState, prober, tunnel } = this.deps
     const due = [...this.#history].filter(([, { trial }]) => trial === "due" || trial === "passed")
     const pairs = due.length > 0 ? tunnel?.pairs() : undefined
     for (const [id, history] of due) {
@@ -94,7 +91,7 @@ export class PathList {
   }
 
   #entries(self: NodeRecord): [string, PathFault][] {
-    const { clusterState, monitor, clock } = this.#deps
+    const { clusterState, monitor, clock } = this.deps
     const before = this.#history
     const now = clock.monotonic()
     this.#history = new Map()
@@ -115,7 +112,7 @@ export class PathList {
    * down, stays as the record has it.
    */
   #entry(self: NodeRecord, peer: NodeRecord, now: number): PathFault {
-    const { clusterState, monitor, tunnel, fallback } = this.#deps
+    const { clusterState, monitor, tunnel, fallback } = this.deps
     const listed = { ...self.paths?.[peer.id], ...(!fallback && { tunnel: undefined }) }
     const history = this.#history.get(peer.id)!
     const { trial } = history
@@ -154,14 +151,14 @@ export class PathList {
    * passes.
    */
   #tunnelMtu(peer: NodeRecord, listed: number | undefined, now: number): number | undefined {
-    const { mtu, passes } = this.#deps.tunnel?.fullSize(peer.id) ?? { mtu: 0, passes: null }
+    const { mtu, passes } = this.deps.tunnel?.fullSize(peer.id) ?? { mtu: 0, passes: null }
     if (passes === true) this.#measured.delete(peer.id)
     if (passes !== false) return passes === null ? listed : undefined
     const measured = this.#measured.getOrInsert(peer.id, { mtu: null, dueAt: now })
     if (now >= measured.dueAt && this.#measuring < MEASURES_AT_ONCE_MAX) {
       measured.dueAt = now + MEASURE_INTERVAL_MS
       this.#measuring++
-      void this.#deps.prober.largestInTunnel(peer, mtu, listed).then((largest) => {
+      void this.deps.prober.largestInTunnel(peer, mtu, listed).then((largest) => {
         this.#measuring--
         if (largest === null) measured.dueAt = now
         else measured.mtu = largest

@@ -93,7 +93,6 @@ interface DuePath {
 }
 
 export class PathMonitor {
-  readonly #deps: PathMonitorOptions
   readonly #paths = new Map<string, PathState>()
   #shared = new Map<string, SharedNetworks>()
   #sharedAt = ""
@@ -105,9 +104,8 @@ export class PathMonitor {
   #hostChanges = 0
   #isStarted = false
 
-  constructor(options: PathMonitorOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#turn())
+  constructor(private readonly deps: PathMonitorOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#turn())
   }
 
   start(): void {
@@ -171,7 +169,7 @@ export class PathMonitor {
   }
 
   async #turn(): Promise<void> {
-    const { alive } = this.#deps.clusterState
+    const { alive } = this.deps.clusterState
     const checked = this.#checked()
     // Forget failed nodes: they are checked again when they are back.
     for (const id of this.#paths.keys()) if (!checked.has(id) || !alive.has(id)) this.#paths.delete(id)
@@ -182,14 +180,14 @@ export class PathMonitor {
   #checked(): Map<string, number> {
     const sizes = new Map([...this.shared()].flatMap(([id, { plain }]) => (plain ? [[id, plain.full] as const] : [])))
     for (const [id, { full, until }] of this.#unshared)
-      if (this.#deps.clock.monotonic() < until && this.#isUnresolved(id)) sizes.set(id, full)
+      if (this.deps.clock.monotonic() < until && this.#isUnresolved(id)) sizes.set(id, full)
       else this.#unshared.delete(id)
     return sizes
   }
 
   /** Whether a path without a shared network should carry plain VXLAN, has not answered, and has no detour by the tunnel. */
   #isUnresolved(id: string): boolean {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const self = clusterState.nodes.get(nodeId)
     const peer = clusterState.nodes.get(id)
     if (!self || !peer || this.#shared.has(id) || this.answeredAt(id) !== null) return false
@@ -197,7 +195,7 @@ export class PathMonitor {
   }
 
   #due(): DuePath[] {
-    const { clusterState, clock } = this.#deps
+    const { clusterState, clock } = this.deps
     const due = [...this.#checked()].flatMap(([id, full]) => {
       const node = clusterState.nodes.get(id)
       if (!node || !clusterState.alive.has(id) || this.#checking.has(id)) return []
@@ -229,7 +227,7 @@ export class PathMonitor {
     const { idle = [], active = [] } = Object.groupBy(turn, (path) => (this.#isIdle(path) ? "idle" : "active"))
     await Promise.all([checkFully(active), idle.length > 0 && this.#checkIdle(idle).then(checkFully)])
     for (const { node } of turn) this.#checking.delete(node.id)
-    if (!this.#timer.isClosed) this.#deps.onTurn()
+    if (!this.#timer.isClosed) this.deps.onTurn()
   }
 
   /**
@@ -238,18 +236,18 @@ export class PathMonitor {
    */
   activityOf(ids: readonly string[] | undefined, frames: Map<string, number>): string | null {
     if (!ids || ids.length > COUNTED_NETWORKS_MAX) return null
-    const counts = tryOr(null, () => ids.map((id) => frames.getOrInsertComputed(id, this.#deps.framesOf)))
+    const counts = tryOr(null, () => ids.map((id) => frames.getOrInsertComputed(id, this.deps.framesOf)))
     return counts && `${this.#sharedAt} ${this.#hostChanges} ${counts}`
   }
 
   #isIdle({ node }: DuePath): boolean {
     const known = this.#paths.get(node.id)
-    return known?.activity === this.#checking.get(node.id) && this.#deps.clock.monotonic() < (known?.idleUntil ?? 0)
+    return known?.activity === this.#checking.get(node.id) && this.deps.clock.monotonic() < (known?.idleUntil ?? 0)
   }
 
   /** Sends small probes on idle paths. Returns the paths whose result has changed, for a full check. */
   async #checkIdle(paths: readonly DuePath[]): Promise<DuePath[]> {
-    const { prober, clock } = this.#deps
+    const { prober, clock } = this.deps
     const nodes = paths.map(({ node }) => node)
     const withoutRound = new Set(nodes.map(({ id }) => id))
     const views = new Map(paired(nodes, await prober.probe(nodes, { full: PROBE_SMALL_BYTES + 1, withoutRound })))
@@ -272,7 +270,7 @@ export class PathMonitor {
    * restarts can spoil a single probe.
    */
   async #check(nodes: readonly NodeRecord[], full: number, isDoubtful: boolean): Promise<void> {
-    const { prober } = this.#deps
+    const { prober } = this.deps
     const suspects: { node: NodeRecord; first: ProbeFault[] }[] = []
     const withoutRound = new Set(nodes.filter((node) => this.#isKnownDetour(node)).map(({ id }) => id))
     for (const [node, view] of paired(nodes, await prober.probe(nodes, { full, withoutRound }))) {
@@ -293,21 +291,21 @@ export class PathMonitor {
   }
 
   #isKnownDetour({ id }: NodeRecord): boolean {
-    const { clusterState, nodeId, clock } = this.#deps
+    const { clusterState, nodeId, clock } = this.deps
     const isListed = clusterState.nodes.get(nodeId)?.paths?.[id]?.tunnel === "used"
     return isListed && this.finding(id)?.isBlocked === true && clock.monotonic() < this.#paths.get(id)!.directionDueAt
   }
 
   /** A node that does not answer at all is not a path fault; `status` reports the node itself. */
   #faultsOf(view: ProbeView): ProbeFault[] {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     return probeFaults(clusterState.nameOf("nodes", nodeId), view).filter(({ code }) => code !== "probe_unanswered")
   }
 
   #record(node: NodeRecord, full: number, { there, back, largest, ms }: ProbeView, found: ProbeFault[]): void {
     // Plain VXLAN may have become impossible during the probe, if one of the nodes was limited to tenants.
     if (this.#timer.isClosed || !(this.shared().get(node.id)?.plain || this.#unshared.has(node.id))) return
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const before = this.#paths.get(node.id)
     const isOpen = there.full === true && back.full === true
     // Silence does not prove a repair: a known fault stays until full-size frames have passed.
@@ -339,20 +337,20 @@ export class PathMonitor {
       subject: this.#subject(node, full),
       dueAt,
     })
-    this.#deps.onFullCheck(node.id)
+    this.deps.onFullCheck(node.id)
     this.#emitEvents(node, before?.faults ?? [], faults ?? [])
   }
 
   #emitEvents(node: NodeRecord, before: readonly ProbeFault[], faults: readonly ProbeFault[]): void {
     const fields = { node: node.name, address: node.address }
     for (const { code, message } of faults)
-      if (!before.some((old) => old.message === message)) this.#deps.events.emit(code, message, fields)
+      if (!before.some((old) => old.message === message)) this.deps.events.emit(code, message, fields)
     if (before.length > 0 && faults.length === 0)
-      this.#deps.events.emit("path_open", `the path to node ${node.name} carries full-size frames again`, fields)
+      this.deps.events.emit("path_open", `the path to node ${node.name} carries full-size frames again`, fields)
   }
 
   #subject(node: NodeRecord, full: number): string {
-    return `${this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.address} ${node.address} ${full}`
+    return `${this.deps.clusterState.nodes.get(this.deps.nodeId)?.address} ${node.address} ${full}`
   }
 
   /**
@@ -360,7 +358,7 @@ export class PathMonitor {
    * or the nodes of a network change.
    */
   shared(): ReadonlyMap<string, SharedNetworks> {
-    const { clusterState, nodeId, clock } = this.#deps
+    const { clusterState, nodeId, clock } = this.deps
     const version = `${clusterState.nodesVersion} ${clusterState.networksVersion} ${clusterState.presenceVersion}`
     if (version === this.#sharedAt) return this.#shared
     const before = this.#shared

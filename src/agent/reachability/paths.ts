@@ -35,7 +35,6 @@ export interface PathsOptions
 }
 
 export class Paths {
-  readonly #deps: PathsOptions
   readonly #monitor: PathMonitor
   readonly #list: PathList
   readonly #tunnelled: Record<Exclude<ProbeWay, "plain">, TunnelledVxlan>
@@ -43,16 +42,15 @@ export class Paths {
   readonly #merger: UnderlayMerger
   #presenceVersion = 0
 
-  constructor(options: PathsOptions) {
-    this.#deps = options
-    this.#merger = new UnderlayMerger({ ...options, shared: () => this.#monitor.shared() })
+  constructor(private readonly deps: PathsOptions) {
+    this.#merger = new UnderlayMerger({ ...deps, shared: () => this.#monitor.shared() })
     this.#monitor = new PathMonitor({
-      ...options,
+      ...deps,
       onTurn: () => this.#afterTurn(),
       onFullCheck: (id) => this.#merger.check(id),
     })
-    this.#list = new PathList({ ...options, monitor: this.#monitor })
-    const { prober, clock } = options
+    this.#list = new PathList({ ...deps, monitor: this.#monitor })
+    const { prober, clock } = deps
     this.#tunnelled = {
       tunnel: new TunnelledVxlan(prober, clock, "tunnel"),
       secure: new TunnelledVxlan(prober, clock, "secure"),
@@ -71,7 +69,7 @@ export class Paths {
       paths.flatMap((each) => (each.way === way ? this.#tunnelledPeer(each.facts, frames) : []))
     const wide = paths.filter((path) => !this.#isNarrow(path))
     // An idle tunnel has only its hellos.
-    const lastTurn = this.#deps.clock.monotonic() - PATH_TURN_MS
+    const lastTurn = this.deps.clock.monotonic() - PATH_TURN_MS
     for (const path of wide)
       if (path.way !== "plain" && (path.facts.tunnel?.helloGapAt ?? lastTurn) > lastTurn) this.#loss.suspect(path)
     const { tunnel, secure } = this.#tunnelled
@@ -118,20 +116,20 @@ export class Paths {
   }
 
   applyBatch({ changes }: ChangeBatch): void {
-    const { presenceVersion } = this.#deps.clusterState
+    const { presenceVersion } = this.deps.clusterState
     if (presenceVersion === this.#presenceVersion) return
     this.#presenceVersion = presenceVersion
     this.#merger.update()
     const nodeIds = new Set(changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value.nodeId : [])))
-    const isPublishing = this.#deps.clusterState.publishedServices.size > 0
+    const isPublishing = this.deps.clusterState.publishedServices.size > 0
     const mayBeNew =
-      isPublishing || nodeIds.has(this.#deps.nodeId) || nodeIds.values().some((id) => this.#isDoubtful(id))
+      isPublishing || nodeIds.has(this.deps.nodeId) || nodeIds.values().some((id) => this.#isDoubtful(id))
     if (mayBeNew) this.#monitor.checkAtOnce((id) => this.#isDoubtful(id))
   }
 
   /** Whether plain VXLAN to the node probably fails, because one end is reached at an address that it does not have. */
   #isDoubtful(id: string): boolean {
-    const { clusterState, nodeId, fallback } = this.#deps
+    const { clusterState, nodeId, fallback } = this.deps
     const ends = [id, nodeId].flatMap((each) => clusterState.nodes.get(each) ?? [])
     return fallback && ends.some(isForwardedTo)
   }
@@ -141,7 +139,7 @@ export class Paths {
    * are blocked. Never rejects.
    */
   async settle(networkIds: readonly string[]): Promise<void> {
-    const { clusterState, nodeId, clock, tunnel } = this.#deps
+    const { clusterState, nodeId, clock, tunnel } = this.deps
     const others = new Set(networkIds.flatMap((id) => [...clusterState.nodesOf(id)]).filter((id) => id !== nodeId))
     const doubtful = [...others].filter((id) => clusterState.alive.has(id) && this.#isDoubtful(id))
     if (doubtful.length === 0 || !tunnel?.hasWireguard()) return
@@ -167,7 +165,7 @@ export class Paths {
   #figures(facts: PairFacts): Pick<PathView, "loss" | "rttMs"> {
     const { peer } = facts
     const ways = probedWays(facts)
-    const delays = ways.flatMap((way) => this.#deps.prober.rttMs(peer.id, way) ?? [])
+    const delays = ways.flatMap((way) => this.deps.prober.rttMs(peer.id, way) ?? [])
     if (delays.length === 0 || (this.#answeredAt(facts) === null && !facts.loss)) return {}
     const isMeasured = !ways.some((way) => this.#isNarrow({ peer, way }))
     return { rttMs: Math.max(...delays), ...(isMeasured && { loss: this.#loss.shareOf(peer.id) }) }
@@ -181,7 +179,7 @@ export class Paths {
         newProblem(code, {
           message: `${message}; the nodes share no network at present`,
           hint,
-          peer: this.#deps.clusterState.nameOf("nodes", nodeId),
+          peer: this.deps.clusterState.nameOf("nodes", nodeId),
           level: "warning",
         }),
     )
@@ -189,7 +187,7 @@ export class Paths {
   }
 
   observations(): Observation[] {
-    const { clock, tunnel } = this.#deps
+    const { clock, tunnel } = this.deps
     const time = (monotonic: number) => new Date(clock.now() - (clock.monotonic() - monotonic)).toISOString()
     const errors = tunnel?.problems().filter(({ level }) => level === "error") ?? []
     const cutOff = new Set(errors.map(({ peer }) => peer))
@@ -220,14 +218,14 @@ export class Paths {
 
   /** Returns the facts about the path to each live node of a shared network. */
   pairs(): PairFacts[] {
-    return this.pairsWith([...this.#monitor.shared().keys()].filter((id) => this.#deps.clusterState.alive.has(id)))
+    return this.pairsWith([...this.#monitor.shared().keys()].filter((id) => this.deps.clusterState.alive.has(id)))
   }
 
   /** Returns the facts about the path to each of these nodes. Unknown nodes are left out. */
   pairsWith(nodeIds: readonly string[]): PairFacts[] {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const self = clusterState.nodes.get(nodeId)
-    const tunnels = this.#deps.tunnel?.pairs()
+    const tunnels = this.deps.tunnel?.pairs()
     return nodeIds.flatMap((id) => {
       const peer = clusterState.nodes.get(id)
       if (!self || !peer) return []

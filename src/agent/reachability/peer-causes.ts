@@ -64,17 +64,14 @@ interface Search {
 }
 
 export class PeerCauses {
-  readonly #deps: PeerCausesOptions
   /** The searches for the problems of paths by `keyOf`, and for lost nodes by their id. */
   readonly #ofPaths = new Map<string, Search>()
   readonly #ofLost = new Map<string, Search>()
 
-  constructor(options: PeerCausesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: PeerCausesOptions) {}
 
   close(): void {
-    this.#deps.conflict.close()
+    this.deps.conflict.close()
   }
 
   /** Searches the causes of the path problems among these problems, and waits a limited time for the results. */
@@ -88,7 +85,7 @@ export class PeerCauses {
 
   /** Asks the nodes at the other end of the failing paths for their problems. Returns the answers by node name. */
   async askPeers(problems: readonly Problem[]): Promise<Map<string, Problem[]>> {
-    const { clusterState, clock, requests } = this.#deps
+    const { clusterState, clock, requests } = this.deps
     const peers = problems.flatMap(({ peer }) => (peer && clusterState.find("nodes", peer)?.id) ?? [])
     const ids = [...new Set(peers)].slice(0, SEARCHED_MAX)
     if (ids.length === 0) return new Map()
@@ -101,7 +98,7 @@ export class PeerCauses {
 
   /** Searches why these nodes do not respond, and waits a limited time for the results. */
   searchLost(nodeIds: readonly string[]): Promise<void> {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const lost = nodeIds.flatMap((id) => (id === nodeId ? [] : (clusterState.nodes.get(id) ?? [])))
     return this.#update(
       this.#ofLost,
@@ -111,7 +108,7 @@ export class PeerCauses {
 
   /** Starts the searches that have no recent result, and forgets the results of symptoms that have ended. */
   async #update(known: Map<string, Search>, symptoms: [string, (self: NodeRecord) => Promise<LostNode>][]) {
-    const { clusterState, clock, nodeId, conflict } = this.#deps
+    const { clusterState, clock, nodeId, conflict } = this.deps
     const self = clusterState.nodes.get(nodeId)
     const wanted = new Map(symptoms.slice(0, SEARCHED_MAX))
     for (const [key, { result }] of known) if (result && !wanted.has(key)) known.delete(key)
@@ -141,9 +138,9 @@ export class PeerCauses {
 
   #resultOf(search: Search | undefined): LostNode | undefined {
     const { former, result = former, startedAt = 0 } = search ?? {}
-    if (!result || this.#deps.clock.monotonic() - startedAt > 2 * RESULT_MAX_AGE_MS) return undefined
+    if (!result || this.deps.clock.monotonic() - startedAt > 2 * RESULT_MAX_AGE_MS) return undefined
     const isCertain = result.cause !== null && !result.cause.isGuess
-    return isCertain ? result : { ...result, cause: this.#deps.conflict.cause ?? result.cause }
+    return isCertain ? result : { ...result, cause: this.deps.conflict.cause ?? result.cause }
   }
 
   #start(running: Promise<LostNode>, former: LostNode | undefined): Search {
@@ -151,12 +148,12 @@ export class PeerCauses {
       (result) => Object.assign(search, { result }),
       () => Object.assign(search, { result: { cause: null, isRunning: false } }),
     )
-    const search: Search = { startedAt: this.#deps.clock.monotonic(), done, former }
+    const search: Search = { startedAt: this.deps.clock.monotonic(), done, former }
     return search
   }
 
   async #searchPath(self: NodeRecord, { code, peer: name = "" }: Problem): Promise<LostNode> {
-    const { clusterState, paths, prober, clock } = this.#deps
+    const { clusterState, paths, prober, clock } = this.deps
     const [facts] = paths.pairsWith([clusterState.find("nodes", name)?.id ?? ""])
     if (!facts) return { cause: null, isRunning: false }
     const { peer, loss } = facts
@@ -179,7 +176,7 @@ export class PeerCauses {
 
   /** The rules are only read here, not traced: this node cannot make the other one connect. */
   async #searchLost(self: NodeRecord, node: NodeRecord): Promise<LostNode> {
-    const { prober, clusterState } = this.#deps
+    const { prober, clusterState } = this.deps
     // From here, the address of a node behind NAT may be that of a stranger.
     const way = mayBePlain(clusterState, self, node) ? "plain" : "tunnel"
     const packets = controlPackets(self, node)
@@ -191,7 +188,7 @@ export class PeerCauses {
   }
 
   #find(self: NodeRecord, peer: NodeRecord, packets: SoughtPacket[], send?: () => Promise<unknown>) {
-    const { causes, clusterState } = this.#deps
+    const { causes, clusterState } = this.deps
     return causes.find([...packets, ...neededPackets(self, peer, mayBePlain(clusterState, self, peer))], send)
   }
 }

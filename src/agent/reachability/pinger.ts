@@ -56,15 +56,11 @@ type OnReply = (reply: PingReply) => void
 type Pace = Pick<PingTask, "count" | "intervalMs">
 
 export class Pinger {
-  readonly #deps: PingerOptions
   readonly #end = new AbortController()
   readonly #inFlight = new Shares(PING_AT_ONCE_MAX)
 
-  constructor(options: PingerOptions) {
-    this.#deps = options
-    options.requests.handle("ping", (tasks, { share = ADMINISTRATORS }) =>
-      this.#runAll(tasks[options.nodeId] ?? [], share),
-    )
+  constructor(private readonly deps: PingerOptions) {
+    deps.requests.handle("ping", (tasks, { share = ADMINISTRATORS }) => this.#runAll(tasks[deps.nodeId] ?? [], share))
   }
 
   close(): void {
@@ -83,7 +79,7 @@ export class Pinger {
     onLine: (line: PingLine) => void = () => {},
   ): Promise<PingView> {
     const clusterState = (await this.#allEndpoints()).of(tenant)
-    const context = { clusterState, requests: this.#deps.requests.of(share) }
+    const context = { clusterState, requests: this.deps.requests.of(share) }
     const request = await withExactNames(context, typed)
     refuseService(clusterState, request)
     const named = await namedTarget(context, request, { protocol: "icmp" })
@@ -93,7 +89,7 @@ export class Pinger {
     }
     const pair = await routedPairOf(context, { ...request, to: named?.address ?? request.to }, "ping")
     onLine({ pair: pair.sides })
-    const isHere = pair.source.nodeId === this.#deps.nodeId
+    const isHere = pair.source.nodeId === this.deps.nodeId
     const [result] = await this.#pingPairs([pair], request, share, isHere ? (reply) => onLine({ reply }) : undefined)
     const leaving = { address: pair.to, name: named?.name, protocol: "icmp" } as const
     const verdict = pair.onLink ? undefined : await egressVerdict(context, pair.source, leaving)
@@ -105,7 +101,7 @@ export class Pinger {
 
   /** Asks the source's node for the path on which packets were lost. Never rejects. */
   async #withPath(view: PingView, { source: { nodeId, networkId } }: PingPair, share: string): Promise<PingView> {
-    const { requests, replica } = this.#deps
+    const { requests, replica } = this.deps
     const { network, from, to, problem } = view
     if (
       isAnswered(view) ||
@@ -133,8 +129,8 @@ export class Pinger {
     tenant = DEFAULT_TENANT,
     share = ADMINISTRATORS,
   ): Promise<PingNetworkView> {
-    const network = this.#deps.replica.clusterState.of(tenant).get("networks", reference)
-    const clusterState = (await this.#deps.replica.completeClusterState([network.id])).of(network.tenant)
+    const network = this.deps.replica.clusterState.of(tenant).get("networks", reference)
+    const clusterState = (await this.deps.replica.completeClusterState([network.id])).of(network.tenant)
     const results = await this.#pingPairs(pairsOf(clusterState, network.id, request.family ?? null), request, share)
     const pairs = withVerdicts(clusterState, network.id, results)
     return { network: network.name, pairs, failed: pairs.filter((pair) => !isAnswered(pair)).length }
@@ -142,7 +138,7 @@ export class Pinger {
 
   /** Returns the cluster state with all endpoints or, if no server answers, with the endpoints that this node has. */
   async #allEndpoints(): Promise<ClusterState> {
-    const { replica } = this.#deps
+    const { replica } = this.deps
     return replica.completeClusterState(null).catch((error) => {
       if (asOvlError(error).kind === "unavailable") return replica.clusterState
       throw error
@@ -158,7 +154,7 @@ export class Pinger {
 
   /** Pings each pair, and returns the results in the order of the pairs. */
   async #pingPairs(pairs: readonly PingPair[], pace: Pace, share: string, onReply?: OnReply): Promise<PingView[]> {
-    const { nodeId } = this.#deps
+    const { nodeId } = this.deps
     const { count, intervalMs } = pace
     const tasks = pairs.map(({ source, to, onLink }, task) => {
       return { task, endpointId: source.id, to, onLink, count, intervalMs }
@@ -177,7 +173,7 @@ export class Pinger {
 
   /** Requests pings from other nodes. Never rejects: failures are in the results. */
   async #requestPings(byNode: ReadonlyMap<string, PingTask[]>, pace: Pace, share: string): Promise<PingResult[]> {
-    const { requests, replica, nodeId } = this.#deps
+    const { requests, replica, nodeId } = this.deps
     const others = [...byNode.keys()].filter((id) => id !== nodeId && replica.clusterState.alive.has(id))
     const turns = Math.ceil(others.flatMap((id) => byNode.get(id)!).length / PING_AT_ONCE_MAX)
     const neededMs = turns * (pingDurationMs(pace) + PING_ANSWER_WAIT_MS) + PING_ROUND_SLACK_MS
@@ -201,7 +197,7 @@ export class Pinger {
     const failed = (problem: string): PingResult => ({ task, replies: [], problem })
     const release = await this.#inFlight.acquire(share)
     try {
-      const { replica, nodeId, clock, random } = this.#deps
+      const { replica, nodeId, clock, random } = this.deps
       const endpoint = replica.clusterState.endpoints.get(endpointId)
       if (endpoint?.nodeId !== nodeId) return failed("the source endpoint is gone")
       if (endpoint.netns === null || endpoint.state !== "up")
@@ -209,8 +205,8 @@ export class Pinger {
       const from = addressesOf(endpoint).find((each) => familyOf(each) === familyOf(to))
       const near = onLink && from !== undefined
       const during = { time: clock.now(), durationMs: count * intervalMs }
-      this.#deps.ownProbes?.announce({ workload: endpoint.workload, to, protocol: "icmp", port: null, ...during })
-      const replies = await this.#deps.echo({
+      this.deps.ownProbes?.announce({ workload: endpoint.workload, to, protocol: "icmp", port: null, ...during })
+      const replies = await this.deps.echo({
         namespace: endpoint.netns,
         from: near ? bareIp(from) : namespaceSource(endpoint, to),
         device: near ? endpoint.ifname : null,

@@ -21,15 +21,10 @@ export function portOf(way: ProbeWay): number {
 }
 
 export class ProbeAttempt {
-  readonly way: ProbeWay
   /** Set if a request had to be repeated although another one was answered. A late peer answers all or none. */
   hasGap = false
   /** Whether the full-size request is sent as a batch. */
   isBatch = false
-  readonly node: NodeRecord
-  readonly round: string
-  /** Payload size of a full frame. */
-  readonly full: number
   /**
    * Whether the small request was answered. `fullThere` says the same of the full-size request, and `fullBack` of the
    * small request for a full-size answer.
@@ -56,12 +51,13 @@ export class ProbeAttempt {
   #clockAheadMs: number | null = null
   #wake: () => void = () => {}
 
-  constructor(node: NodeRecord, round: string, full: number, way: ProbeWay = "plain") {
-    this.way = way
-    this.node = node
-    this.round = round
-    this.full = full
-  }
+  constructor(
+    readonly node: NodeRecord,
+    readonly round: string,
+    /** Payload size of a full frame. */
+    readonly full: number,
+    readonly way: ProbeWay = "plain",
+  ) {}
 
   get key(): string {
     return attemptKey(this.round, probeNodeTag(this.node.id))
@@ -153,18 +149,16 @@ export const PROBE_ANSWERS_PER_SECOND_MAX = 500
 
 /** Limits the rate of answers to probes with a token bucket. */
 export class AnswerRateLimit {
-  readonly #clock: Clock
   #tokens = PROBE_ANSWERS_PER_SECOND_MAX
   #at: number
 
-  constructor(clock: Clock) {
-    this.#clock = clock
+  constructor(private readonly clock: Clock) {
     this.#at = clock.monotonic()
   }
 
   /** True if one more answer may be sent now. */
   take(): boolean {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     const grown = ((now - this.#at) / 1_000) * PROBE_ANSWERS_PER_SECOND_MAX
     this.#tokens = Math.min(PROBE_ANSWERS_PER_SECOND_MAX, this.#tokens + grown)
     this.#at = now
@@ -182,18 +176,15 @@ export interface ReceivedSizes {
 /** Sizes of probes received, by round and sender; the oldest entry is dropped first. */
 export class ReceivedProbes {
   readonly #sizes = new Map<string, ReceivedSizes>()
-  readonly #max: number
 
-  constructor(max: number) {
-    this.#max = max
-  }
+  constructor(private readonly max: number) {}
 
   record(round: string, from: string, what: Partial<ReceivedSizes>): void {
     const key = `${round}/${from}`
     const before = this.get(round, from)
     this.#sizes.delete(key)
     this.#sizes.set(key, { small: before.small || what.small === true, full: before.full || what.full === true })
-    dropOldest(this.#sizes, this.#max)
+    dropOldest(this.#sizes, this.max)
   }
 
   get(round: string, from: string): ReceivedSizes {

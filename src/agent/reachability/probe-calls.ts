@@ -23,13 +23,10 @@ export interface ProbeCallsOptions extends Pick<AgentContext, "nodeId" | "cluste
 }
 
 export class ProbeCalls {
-  readonly #deps: ProbeCallsOptions
   /** Probes in progress, by the requested node. */
   readonly #probes = new SharedTasks<ProbeView[]>()
 
-  constructor(options: ProbeCallsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: ProbeCallsOptions) {}
 
   /**
    * Probes the path to another node and back on the overlay's UDP port. If `reference` is null, it probes all other
@@ -45,7 +42,7 @@ export class ProbeCalls {
   }
 
   async #probeAndAssess(peers: readonly NodeRecord[]): Promise<ProbeView[]> {
-    const { prober, paths, fallback } = this.#deps
+    const { prober, paths, fallback } = this.deps
     const pairs = paths.pairsWith(peers.map(({ id }) => id))
     const tunnelled = pairs.filter(
       ({ clusterState, self, peer }) =>
@@ -64,7 +61,7 @@ export class ProbeCalls {
 
   /** Probes a peer that may be reached only through the tunnel: first WireGuard's port, and then the path inside. */
   async #probeTunnel(peer: NodeRecord): Promise<ProbeView> {
-    const { clusterState, nodeId, prober, tunnel } = this.#deps
+    const { clusterState, nodeId, prober, tunnel } = this.deps
     const isAlive = clusterState.alive.has(peer.id)
     const isDirect = isAlive && tunnel?.hasWireguard() === true && (await tunnel.reachesDirectly(peer.id))
     // A tunnel may have started during the wait.
@@ -75,14 +72,14 @@ export class ProbeCalls {
   }
 
   #peersFor(reference: string | null): NodeRecord[] {
-    const { nodes } = this.#deps.clusterState
+    const { nodes } = this.deps.clusterState
     if (reference === null) {
-      const others = [...nodes.values()].filter(({ id, state }) => id !== this.#deps.nodeId && state === "member")
+      const others = [...nodes.values()].filter(({ id, state }) => id !== this.deps.nodeId && state === "member")
       return sortedBy(others, ({ name }) => name)
     }
-    const node = this.#deps.clusterState.find("nodes", reference)
-    if (node?.state !== "member") throw notFound("node", reference, this.#deps.clusterState.namesOf("nodes"))
-    if (node.id !== this.#deps.nodeId) return [node]
+    const node = this.deps.clusterState.find("nodes", reference)
+    if (node?.state !== "member") throw notFound("node", reference, this.deps.clusterState.namesOf("nodes"))
+    if (node.id !== this.deps.nodeId) return [node]
     throw new OvlError("node_is_self", `cannot probe node ${node.name}: it is this node itself`, {
       hint: "`ovl node ls` lists the other nodes",
     })

@@ -100,7 +100,6 @@ function probeSource(self: NodeRecord, to: string): string {
 }
 
 export class Prober {
-  readonly #deps: ProberOptions
   readonly #socket: ProbeSocket
   readonly #answerRate: AnswerRateLimit
   readonly #healthRate: AnswerRateLimit
@@ -121,12 +120,11 @@ export class Prober {
   #rounds: Promise<void> = Promise.resolve()
   #closed = false
 
-  constructor(options: ProberOptions) {
-    this.#deps = options
-    this.#answerRate = new AnswerRateLimit(options.clock)
-    this.#healthRate = new AnswerRateLimit(options.clock)
-    this.#socket = options.openSocket((payload, source, port) => this.#receive(payload, source, port))
-    options.requests.handle("probe", (_, { requester, round }) => this.#joinRound(requester, round))
+  constructor(private readonly deps: ProberOptions) {
+    this.#answerRate = new AnswerRateLimit(deps.clock)
+    this.#healthRate = new AnswerRateLimit(deps.clock)
+    this.#socket = deps.openSocket((payload, source, port) => this.#receive(payload, source, port))
+    deps.requests.handle("probe", (_, { requester, round }) => this.#joinRound(requester, round))
   }
 
   close(): void {
@@ -141,7 +139,7 @@ export class Prober {
 
   /** Sends a UDP payload to a VTEP as a probe is sent. Returns null on success, else the reason. Never throws. */
   send(to: string, payload: Uint8Array, port = VXLAN_PORT, isBatch = false): string | null {
-    const self = this.#deps.clusterState.nodes.get(this.#deps.nodeId)
+    const self = this.deps.clusterState.nodes.get(this.deps.nodeId)
     return self ? this.#socket.send(probeSource(self, to), to, payload, port, isBatch) : NO_RECORD
   }
 
@@ -151,7 +149,7 @@ export class Prober {
    */
   async probe(all: readonly NodeRecord[], options: ProbeOptions = {}): Promise<ProbeView[]> {
     // Skip the nodes that can only be reached through the tunnel, which checks its own paths.
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const self = clusterState.nodes.get(nodeId)
     const nodes = all.filter((node) => !self || mayBePlain(clusterState, self, node))
     const views: ProbeView[] = []
@@ -162,7 +160,7 @@ export class Prober {
 
   /** Probes the node inside the tunnel, which connects on demand. Never rejects. */
   async probeInTunnel(node: NodeRecord): Promise<ProbeView> {
-    const { clusterState, nodeId, random } = this.#deps
+    const { clusterState, nodeId, random } = this.deps
     const ends = [clusterState.nodes.get(nodeId) ?? node, node]
     const full = Math.min(PROBE_PAYLOAD_MAX_BYTES, ...ends.map((end) => overlayMtu(end, true)))
     const { address } = node.tunnel ?? node
@@ -178,7 +176,7 @@ export class Prober {
    */
   async largestInTunnel(node: NodeRecord, full: number, known?: number): Promise<number | null> {
     if (!node.tunnel) return null
-    const attempt = new ProbeAttempt({ ...node, address: node.tunnel.address }, randomHex(this.#deps.random, 16), full)
+    const attempt = new ProbeAttempt({ ...node, address: node.tunnel.address }, randomHex(this.deps.random, 16), full)
     await this.#ask(this.#begin(attempt), SEARCH_TRIES)
     this.#attempts.delete(attempt.key)
     return this.#largest(attempt, known)
@@ -193,7 +191,7 @@ export class Prober {
     withoutRound: ReadonlySet<string>,
     way: Exclude<ProbeWay, "plain">,
   ): Promise<Map<string, boolean>> {
-    const round = randomHex(this.#deps.random, 16)
+    const round = randomHex(this.deps.random, 16)
     const attempts = nodes.flatMap((node) => this.#smallAttempt(node, way, round) ?? [])
     await this.#run(round, attempts, { withoutRound })
     const known = attempts.filter(
@@ -213,7 +211,7 @@ export class Prober {
 
   /** Returns whether full-size frames reach the node if they leave this host as one large packet. Never rejects. */
   async passesBatch(node: NodeRecord, full: number): Promise<boolean> {
-    const attempt = new ProbeAttempt(node, randomHex(this.#deps.random, 16), full)
+    const attempt = new ProbeAttempt(node, randomHex(this.deps.random, 16), full)
     attempt.isBatch = true
     await this.#ask(this.#begin(attempt), PROBE_TRIES_MAX)
     this.#attempts.delete(attempt.key)
@@ -249,7 +247,7 @@ export class Prober {
         if (!attempt) return null
         attempts.push(this.#begin(Object.assign(attempt, { fullThere: true, fullBack: true })))
         const ask = { kind: "ask", round: attempt.round, size, other: size } as const
-        attempt.sent(this.#sendOne(attempt.node, ask, portOf(way)), this.#deps.clock.monotonic())
+        attempt.sent(this.#sendOne(attempt.node, ask, portOf(way)), this.deps.clock.monotonic())
       }
       await this.#wait(batch < LOSS.batches ? LOSS.pauseMs : LOSS.lastPauseMs, (wake) => {
         for (const attempt of attempts) attempt.onComplete(() => mayHurry() && wake())
@@ -262,14 +260,14 @@ export class Prober {
     return counted.length < LOSS_PROBES_MIN ? null : counted.filter((each) => !each).length / counted.length
   }
 
-  #smallAttempt(node: NodeRecord, way: ProbeWay, round = randomHex(this.#deps.random, 16)): ProbeAttempt | null {
+  #smallAttempt(node: NodeRecord, way: ProbeWay, round = randomHex(this.deps.random, 16)): ProbeAttempt | null {
     const address = way === "plain" ? node.address : node.tunnel?.address
     return address === undefined ? null : new ProbeAttempt({ ...node, address }, round, PROBE_SMALL_BYTES + 1, way)
   }
 
   /** Sends probes to the requester, then returns the sizes of the probes and frames that were received from it. */
   async #joinRound(requesterId: string, round: string): Promise<ReceivedSizes> {
-    const { clock, clusterState } = this.#deps
+    const { clock, clusterState } = this.deps
     const requester = clusterState.nodes.get(requesterId)
     // A node that cannot receive probes would report every path as blocked.
     if (!requester || !this.#socket.canReceive(requester.address)) throw new Error("it cannot receive probes")
@@ -303,7 +301,7 @@ export class Prober {
   }
 
   #pairWith({ id }: NodeRecord) {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const [self, peer] = [nodeId, id].map((each) => clusterState.nodes.get(each))
     return self && peer && { clusterState, self, peer }
   }
@@ -317,7 +315,7 @@ export class Prober {
   async #probeSome(nodes: readonly NodeRecord[], options: ProbeOptions): Promise<ProbeView[]> {
     const fullFor = (node: NodeRecord) =>
       Math.max(PROBE_SMALL_BYTES + 1, Math.min(PROBE_PAYLOAD_MAX_BYTES, options.full ?? this.#fullSize(node)))
-    const round = randomHex(this.#deps.random, 16)
+    const round = randomHex(this.deps.random, 16)
     const attempts = nodes.map((node) => new ProbeAttempt(node, round, fullFor(node)))
     await this.#run(round, attempts, options)
     return Promise.all(
@@ -380,13 +378,13 @@ export class Prober {
   #send(attempt: ProbeAttempt): void {
     if (attempt.small) attempt.triesSinceAnswer++
     attempt.hasGap ||= attempt.small || attempt.fullThere || attempt.fullBack
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     attempt.sent(this.#sendAsks(attempt), now)
   }
 
   /** Requests probes from silent nodes through the leader, and keeps sending meanwhile. */
   async #requestProbes(round: string, silent: readonly ProbeAttempt[]): Promise<void> {
-    const { requests, clusterState, log } = this.#deps
+    const { requests, clusterState, log } = this.deps
     const alive = silent.filter(({ node }) => clusterState.alive.has(node.id))
     if (alive.length === 0 || this.#closed) return
     const others = alive.map(({ node }) => node.id)
@@ -411,11 +409,11 @@ export class Prober {
    */
   async #largest({ node, full, small, fullThere, fullBack, complete }: ProbeAttempt, known?: number) {
     // A host that drops some packets itself would find any size.
-    if (!small || complete || this.#deps.drops.reason() !== null) return null
+    if (!small || complete || this.deps.drops.reason() !== null) return null
     let isInconclusive = false
     const passes = async (size: number, tries: number) => {
       // A direction that full-size frames pass needs no search.
-      const attempt = Object.assign(new ProbeAttempt(node, randomHex(this.#deps.random, 16), size), {
+      const attempt = Object.assign(new ProbeAttempt(node, randomHex(this.deps.random, 16), size), {
         fullThere,
         fullBack,
       })
@@ -437,13 +435,13 @@ export class Prober {
   }
 
   #receive(payload: Uint8Array, source: string, port = VXLAN_PORT): void {
-    const { clusterId, nodeId, clock, onHealth } = this.#deps
+    const { clusterId, nodeId, clock, onHealth } = this.deps
     const probe = decodeProbe(payload) ?? decodeHealth(payload) ?? decodeStockNotice(payload)
     if (probe === null || this.#closed || probe.to !== probeNodeTag(nodeId)) return
     const node = this.#member(probe.from)
     if (!node || node.id === nodeId) return
     if (source !== node.tunnel?.address && (source !== node.address || node.tenants)) return
-    if ("vnis" in probe) return this.#deps.onStockNotice?.(probe, node)
+    if ("vnis" in probe) return this.deps.onStockNotice?.(probe, node)
     if ("entries" in probe) {
       if (probe.kind === "healthAnswer" || this.#healthRate.take()) onHealth(probe, node, source)
       return
@@ -454,7 +452,7 @@ export class Prober {
       this.#attempts.get(attemptKey(probe.round, probe.from))?.take(probe, clock.monotonic(), clock.now())
       return
     }
-    if (source === node.tunnel?.address) this.#deps.onTunnelled(node.id, payload.length)
+    if (source === node.tunnel?.address) this.deps.onTunnelled(node.id, payload.length)
     const isFull = probe.size > PROBE_SMALL_BYTES
     this.#received.record(probe.round, probe.from, isFull ? { full: true } : { small: true })
     const { round, size, other } = probe
@@ -478,7 +476,7 @@ export class Prober {
   }
 
   #sendOne(node: NodeRecord, what: Pick<Probe, "kind" | "round" | "size" | "other">, port: number): string | null {
-    const { clusterState, nodeId, clusterId, clock, onTunnelled } = this.#deps
+    const { clusterState, nodeId, clusterId, clock, onTunnelled } = this.deps
     const self = clusterState.nodes.get(nodeId)
     if (!self) return NO_RECORD
     const probe = { ...what, cluster: clusterId, from: nodeId, to: node.id, time: clock.now() }
@@ -493,13 +491,13 @@ export class Prober {
 
   /** The MTU of a network on which only this node and the other one have endpoints. */
   #fullSize(other: NodeRecord): number {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const self = clusterState.nodes.get(nodeId)
     return Math.min(overlayMtu(other), self ? overlayMtu(self) : PROBE_PAYLOAD_MAX_BYTES)
   }
 
   #member(tag: string): NodeRecord | undefined {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     if (this.#byTagAt !== clusterState.revision) {
       const members = memberNodes(clusterState.nodes)
       this.#byTag = new Map(members.map((node) => [probeNodeTag(node.id), node]))
@@ -516,7 +514,7 @@ export class Prober {
         this.#waits.delete(wake)
         resolve()
       }
-      const cancel = this.#deps.clock.after(ms, wake)
+      const cancel = this.deps.clock.after(ms, wake)
       this.#waits.add(wake)
       onWake(wake)
     })

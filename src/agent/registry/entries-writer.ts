@@ -44,7 +44,6 @@ export class EntriesWriter {
   failure: OvlError | null = null
   /** Whether `entries` has been loaded, though perhaps only from one server's possibly stale state. */
   isReadable = false
-  readonly #deps: EntriesWriterOptions
   readonly #writing: Job
   readonly #waiting: Request[] = []
   /** The version of the stored entries. Null until the entries are read from the leader. */
@@ -56,9 +55,8 @@ export class EntriesWriter {
    */
   #doubt: "lost" | "rollback" | null = null
 
-  constructor(options: EntriesWriterOptions) {
-    this.#deps = options
-    this.#writing = new Job(() => this.#run(), { retry: { clock: options.clock, ms: WRITE_RETRY_MS } })
+  constructor(private readonly deps: EntriesWriterOptions) {
+    this.#writing = new Job(() => this.#run(), { retry: { clock: deps.clock, ms: WRITE_RETRY_MS } })
   }
 
   get isLoaded(): boolean {
@@ -114,7 +112,7 @@ export class EntriesWriter {
   }
 
   #fail(requests: Request[], error: OvlError): void {
-    this.#deps.log.debug("cannot store registrations, will retry", { why: error.message })
+    this.deps.log.debug("cannot store registrations, will retry", { why: error.message })
     this.failure = error
     // Reject the waiting requests too. Otherwise each batch of them would wait for its own timeout.
     if (error.kind === "unavailable" || requests.length === 0) requests.push(...this.#waiting.splice(0))
@@ -128,7 +126,7 @@ export class EntriesWriter {
   async #writeSome(requests: Request[]): Promise<void> {
     if (this.#version === null) await this.#load()
     const draft = new Entries(this.entries)
-    this.#deps.addPending(draft)
+    this.deps.addPending(draft)
     // At least one request is taken even if the draft is full, so that flapping checks cannot starve requests.
     while (this.#waiting.length > 0 && (!draft.isFull || requests.length === 0)) {
       const request = this.#waiting.shift()!
@@ -150,7 +148,7 @@ export class EntriesWriter {
     if (draft.isEmpty && this.#doubt === null) return
     await this.#commit(draft)
     this.entries.apply(draft.change)
-    this.#deps.onChange(draft.change)
+    this.deps.onChange(draft.change)
     if (draft.isFull) this.#writing.request()
   }
 
@@ -172,7 +170,7 @@ export class EntriesWriter {
 
   /** Sends the changes to the cluster, on condition that the stored version is `from`. Returns the new version. */
   async #send({ change }: Entries, from: string, keepsVersion = false): Promise<string> {
-    const { cluster, nodeId, random } = this.#deps
+    const { cluster, nodeId, random } = this.deps
     const to = keepsVersion ? from : randomHex(random, 16)
     await cluster.changeEntries({ nodeId, from, to, change })
     return to
@@ -186,7 +184,7 @@ export class EntriesWriter {
     })
     await this.#replaceCopy(pages)
     this.#version = version
-    this.#deps.onChange({ instances: [], checks: [] })
+    this.deps.onChange({ instances: [], checks: [] })
   }
 
   async #replaceCopy(pages: EntriesChange[]): Promise<void> {
@@ -196,14 +194,14 @@ export class EntriesWriter {
     }
     for (const change of [{ instances: removed("instances"), checks: removed("checks") }, ...pages]) {
       this.entries.apply(change)
-      this.#deps.onChange(change)
-      if (pages.length > 1) await sleep(this.#deps.clock, 0)
+      this.deps.onChange(change)
+      if (pages.length > 1) await sleep(this.deps.clock, 0)
     }
     this.isReadable = true
   }
 
   async #read(method: "listEntries" | "listStaleEntries" = "listEntries"): Promise<Stored> {
-    const { cluster, nodeId } = this.#deps
+    const { cluster, nodeId } = this.deps
     let { page, version, next } = await cluster[method]({ nodeId, after: null })
     const pages = [page]
     while (next !== null) {
@@ -230,7 +228,7 @@ export class EntriesWriter {
       stored.apply(draft.change)
       draft = new Entries(stored)
     }
-    this.#deps.log.warn("the stored registrations of this node differed from its own, and are replaced")
+    this.deps.log.warn("the stored registrations of this node differed from its own, and are replaced")
     return draft.isEmpty ? version : this.#send(draft, version)
   }
 }

@@ -59,7 +59,6 @@ function probeWith(drops: LocalDrops | undefined): RunningCheckOptions["probe"] 
  * entries for the first time or stores a change.
  */
 export class LocalRegistry implements Component {
-  readonly #deps: LocalRegistryOptions
   readonly #writer: EntriesWriter
   readonly #checkOptions: RunningCheckOptions
   readonly #running = new Map<string, RunningCheck>()
@@ -68,10 +67,9 @@ export class LocalRegistry implements Component {
    */
   readonly #pending = new Set<string>()
 
-  constructor(options: LocalRegistryOptions) {
-    this.#deps = options
+  constructor(private readonly deps: LocalRegistryOptions) {
     this.#writer = new EntriesWriter({
-      ...options,
+      ...deps,
       addPending: (draft) => this.#addPending(draft),
       onChange: (change) => this.#follow(change),
     })
@@ -79,7 +77,7 @@ export class LocalRegistry implements Component {
       this.#pending.add(id)
       this.#writer.wake()
     }
-    this.#checkOptions = { probe: probeWith(options.drops), ...options, onChange }
+    this.#checkOptions = { probe: probeWith(deps.drops), ...deps, onChange }
   }
 
   /** Whether anything is registered on this node. Undefined until the stored entries are read. */
@@ -93,7 +91,7 @@ export class LocalRegistry implements Component {
   }
 
   async read(): Promise<Registered> {
-    const entries = this.#deps.mayHaveEntries ? await this.#loaded() : this.#writer.entries
+    const entries = this.deps.mayHaveEntries ? await this.#loaded() : this.#writer.entries
     const latest = (id: string): CheckFields => {
       const { status, output } = this.#running.get(id)!
       return { ...entries.check(id)!.check, Status: status, Output: output }
@@ -143,7 +141,7 @@ export class LocalRegistry implements Component {
     this.#running.get(id)!.renew(status, output)
     if (!this.#pending.has(id) || this.#writer.failure) return
     const stored = this.#writer.write((draft) => this.#addStatus(draft, id)).catch(() => {})
-    await waitAtMost(this.#deps.clock, STATUS_COMMIT_WAIT_MS, stored)
+    await waitAtMost(this.deps.clock, STATUS_COMMIT_WAIT_MS, stored)
   }
 
   clusterStateSynced(): void {
@@ -154,7 +152,7 @@ export class LocalRegistry implements Component {
     if (!snapshot || !this.#writer.isLoaded) return
     // The registry belongs to the default tenant. If this node was limited to other tenants, its stored entries were
     // removed and must not be written back.
-    if (mayServe(this.#deps.clusterState.nodes.get(this.#deps.nodeId) ?? {}, DEFAULT_TENANT)) this.#writer.verify()
+    if (mayServe(this.deps.clusterState.nodes.get(this.deps.nodeId) ?? {}, DEFAULT_TENANT)) this.#writer.verify()
     else this.#writer.reload()
   }
 
@@ -222,7 +220,7 @@ export class LocalRegistry implements Component {
         if (!before) this.#running.set(id, new RunningCheck(spec, this.#checkOptions))
         this.#running.get(id)!.configure(spec)
       } else {
-        if (before?.isOverdue) this.#deps.log.info("check was critical for too long, deregistered", { check: id })
+        if (before?.isOverdue) this.deps.log.info("check was critical for too long, deregistered", { check: id })
         before?.close()
         this.#running.delete(id)
       }
@@ -230,6 +228,6 @@ export class LocalRegistry implements Component {
       this.#pending.delete(id)
       if (spec && !this.#isStored(id)) this.#checkOptions.onChange(id)
     }
-    this.#deps.onStored()
+    this.deps.onStored()
   }
 }

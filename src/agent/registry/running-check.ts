@@ -20,7 +20,6 @@ export class RunningCheck {
   status: CheckStatus
   output: string
   readonly #id: string
-  readonly #deps: RunningCheckOptions
   readonly #timer: Timer
   #run: CheckSpec["run"] = {}
   #unwatch: (() => void) | undefined
@@ -32,18 +31,20 @@ export class RunningCheck {
   /** The current run of consecutive failures, or of consecutive results that are no failures. */
   #streak = { isFailing: false, length: 0 }
 
-  constructor({ check }: CheckSpec, options: RunningCheckOptions) {
+  constructor(
+    { check }: CheckSpec,
+    private readonly deps: RunningCheckOptions,
+  ) {
     this.status = check.Status
     this.output = check.Output
     this.#id = check.CheckID
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#review())
-    this.#renewedAt = this.#statusSince = options.clock.monotonic()
+    this.#timer = new Timer(deps.clock, () => this.#review())
+    this.#renewedAt = this.#statusSince = deps.clock.monotonic()
   }
 
   /** Whether the check has been critical for so long that its instance is to be deregistered. */
   get isOverdue(): boolean {
-    return this.#overdueAt() <= this.#deps.clock.monotonic()
+    return this.#overdueAt() <= this.deps.clock.monotonic()
   }
 
   /** Starts the check, or continues it with other settings. An unchanged probe keeps its schedule. */
@@ -52,11 +53,11 @@ export class RunningCheck {
     if (!this.#hasResult && check.Status !== this.status) {
       this.status = check.Status
       this.output = check.Output
-      this.#statusSince = this.#deps.clock.monotonic()
+      this.#statusSince = this.deps.clock.monotonic()
     }
     const before = this.#run
     this.#run = run
-    if (run.ttlMs !== before.ttlMs) this.#renewedAt = this.#deps.clock.monotonic()
+    if (run.ttlMs !== before.ttlMs) this.#renewedAt = this.deps.clock.monotonic()
     if (!Bun.deepEquals(run.probe, before.probe)) {
       this.#unwatch?.()
       this.#streak.length = 0
@@ -67,7 +68,7 @@ export class RunningCheck {
 
   /** Restarts the TTL. */
   renew(status = this.status, output = this.output): void {
-    this.#renewedAt = this.#deps.clock.monotonic()
+    this.#renewedAt = this.deps.clock.monotonic()
     this.#set(status, output)
     if (!this.#timer.isPending) this.#review()
   }
@@ -78,7 +79,7 @@ export class RunningCheck {
   }
 
   #watch({ target, intervalMs, timeoutMs, thresholds }: ProbeSettings): () => void {
-    const { checker, probe, random } = this.#deps
+    const { checker, probe, random } = this.deps
     const startAfterMs = (Buffer.from(random.bytes(2)).readUInt16BE() / 0x10000) * intervalMs
     const schedule = { key: `registry/${this.#id}`, pool: "registry", intervalMs, timeoutMs, startAfterMs } as const
     return checker.watch({ ...schedule, probe: (signal) => probe(target, signal) }, (result) =>
@@ -100,8 +101,8 @@ export class RunningCheck {
     this.output = cutOutput(output)
     if (status === this.status) return
     this.status = status
-    this.#statusSince = this.#deps.clock.monotonic()
-    this.#deps.onChange(this.#id)
+    this.#statusSince = this.deps.clock.monotonic()
+    this.deps.onChange(this.#id)
     this.#review()
   }
 
@@ -114,10 +115,10 @@ export class RunningCheck {
    * deadline, and leaves the timer as it is.
    */
   #review(): void {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const expiresAt = this.#renewedAt + (this.#run.ttlMs ?? Infinity)
     if (expiresAt <= now) this.#set("critical", "TTL expired")
-    if (this.isOverdue) this.#deps.onChange(this.#id)
+    if (this.isOverdue) this.deps.onChange(this.#id)
     const next = Math.min(...[expiresAt, this.#overdueAt()].filter((at) => at > now))
     if (next < Infinity) this.#timer.set(Math.min(Math.ceil(next - now), TIMER_MAX_MS))
   }

@@ -36,7 +36,6 @@ export interface NodeRequestsOptions
 type Handler<Params, Result> = (params: Params, request: Pick<NodeRequest, "requester" | "round" | "share">) => Result
 
 export class NodeRequests {
-  readonly #deps: NodeRequestsOptions
   readonly #adapter: RequestAdapter
   readonly #calls = new Map<string, (request: NodeRequest) => Promise<unknown>>()
   readonly #streams = new Map<string, (request: NodeRequest) => StreamSource>()
@@ -53,9 +52,8 @@ export class NodeRequests {
   #pausedUntil = Number.NEGATIVE_INFINITY
   #isClosed = false
 
-  constructor(options: NodeRequestsOptions) {
-    this.#deps = options
-    this.#adapter = new RequestAdapter(options.cluster, options.nodeId)
+  constructor(private readonly deps: NodeRequestsOptions) {
+    this.#adapter = new RequestAdapter(deps.cluster, deps.nodeId)
   }
 
   /**
@@ -81,9 +79,9 @@ export class NodeRequests {
     nodeIds: readonly string[],
     name: N,
     params: RequestParams<N>,
-    { timeoutMs = REQUEST_TIMEOUT_MS, round = randomHex(this.#deps.random, 16), share = ADMINISTRATORS } = {},
+    { timeoutMs = REQUEST_TIMEOUT_MS, round = randomHex(this.deps.random, 16), share = ADMINISTRATORS } = {},
   ): Promise<Map<string, RequestResult<N>>> {
-    const { nodeId: requester } = this.#deps
+    const { nodeId: requester } = this.deps
     const rules: RequestRules = REQUESTS[name]
     const request = { requester, round, name, params, share }
     const others = nodeIds.filter((id) => id !== requester && this.#isUp(id))
@@ -120,7 +118,7 @@ export class NodeRequests {
     const present = nodeIds.filter((id) => !absent.has(id))
     if (present.length === 0) return { absent, reader: null }
     const reader = new StreamReader({
-      ...this.#deps,
+      ...this.deps,
       adapter: this.#adapter,
       nodeIds: present,
       params,
@@ -148,7 +146,7 @@ export class NodeRequests {
    * a leader exists.
    */
   poll(): void {
-    if (!this.#isPolling && this.#deps.clock.monotonic() >= this.#pausedUntil) void this.#poll()
+    if (!this.#isPolling && this.deps.clock.monotonic() >= this.#pausedUntil) void this.#poll()
   }
 
   /**
@@ -165,7 +163,7 @@ export class NodeRequests {
       })
     for (const stream of streams) {
       const open = this.#streams.get(stream.name)
-      if (open) this.#start(stream, async () => sendStream(open(stream), stream, this.#deps.clock))
+      if (open) this.#start(stream, async () => sendStream(open(stream), stream, this.deps.clock))
     }
   }
 
@@ -177,13 +175,13 @@ export class NodeRequests {
     try {
       for (this.#isPolling = true; this.#isPolling && !this.#isClosed;) {
         const { pending, again, isFull } = await this.#adapter.awaitRequests()
-        if (isFull) this.#pausedUntil = this.#deps.clock.monotonic() + REQUESTS_WAIT_MS
+        if (isFull) this.#pausedUntil = this.deps.clock.monotonic() + REQUESTS_WAIT_MS
         this.#isPolling = again
         this.receive(pending)
       }
     } catch (error) {
       this.#isPolling = false
-      this.#deps.log.debug("cannot wait for requests", { why: messageOf(error) })
+      this.deps.log.debug("cannot wait for requests", { why: messageOf(error) })
     }
   }
 
@@ -198,7 +196,7 @@ export class NodeRequests {
     if (this.#running.has(key) || running >= (RULES.get(name)?.atOnceMax ?? 1)) return
     this.#running.set(key, kind)
     void run()
-      .catch((error) => this.#deps.log.debug("cannot answer a request", { name, why: messageOf(error) }))
+      .catch((error) => this.deps.log.debug("cannot answer a request", { name, why: messageOf(error) }))
       .finally(() => this.#running.delete(key))
   }
 
@@ -215,7 +213,7 @@ export class NodeRequests {
   #askThroughLeader(nodeIds: string[], request: NodeRequest, { awaitsElection }: RequestRules, timeoutMs: number) {
     return new Promise<{ outcomes?: Map<string, Outcome>; leaderFailure?: string }>((resolve) => {
       const giveUp = () => resolve({ leaderFailure: "the leader cannot be reached" })
-      const cancel = awaitsElection ? null : this.#deps.clock.after(timeoutMs + LEADER_MARGIN_MS, giveUp)
+      const cancel = awaitsElection ? null : this.deps.clock.after(timeoutMs + LEADER_MARGIN_MS, giveUp)
       this.#adapter
         .call(nodeIds, request, timeoutMs)
         .finally(cancel)
@@ -227,7 +225,7 @@ export class NodeRequests {
   }
 
   #isUp(nodeId: string): boolean {
-    const { nodes, alive } = this.#deps.clusterState
+    const { nodes, alive } = this.deps.clusterState
     return nodes.has(nodeId) && alive.has(nodeId)
   }
 }

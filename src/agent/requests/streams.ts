@@ -28,16 +28,13 @@ interface StreamReaderOptions extends Pick<AgentContext, "clock" | "random"> {
 
 /** Reads a stream from other nodes, on the node that requested it. */
 export class StreamReader {
-  readonly #deps: StreamReaderOptions
   #round = ""
 
-  constructor(options: StreamReaderOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: StreamReaderOptions) {}
 
   /** Requests the stream from the nodes. Throws the cluster's errors, and capture_busy (unavailable). */
   open(): Promise<void> {
-    const { adapter, nodeIds, params, share, random } = this.#deps
+    const { adapter, nodeIds, params, share, random } = this.deps
     this.#round = randomHex(random, 16)
     return adapter.openStream(nodeIds, this.#round, params, share)
   }
@@ -47,7 +44,7 @@ export class StreamReader {
    * time counts as ended. After a change of leader all streams end and begin again.
    */
   async pipe(onChunk: (chunk: StreamChunk) => Promise<void>, over: Promise<unknown>): Promise<void> {
-    const { adapter, nodeIds, clock } = this.#deps
+    const { adapter, nodeIds, clock } = this.deps
     let isOver = false
     void over.then(() => {
       isOver = true

@@ -60,7 +60,6 @@ export interface AddressStockOptions extends Pick<AgentContext, "nodeId" | "clus
 }
 
 export class AddressStock {
-  readonly #deps: AddressStockOptions
   readonly #file: StockFile
   readonly #claiming: Job
   /** The share that the file has, or is about to get. */
@@ -73,11 +72,10 @@ export class AddressStock {
   readonly #reported: Map<string, string>
   #isSynced = false
 
-  constructor(options: AddressStockOptions) {
-    const { nodeId, clock, log } = options
-    this.#deps = options
+  constructor(private readonly deps: AddressStockOptions) {
+    const { nodeId, clock, log } = deps
     const content = () => this.#held && { nodeId, share: this.#held, reported: Object.fromEntries(this.#reported) }
-    this.#file = options.openFile(STATE_FILES.stock, fileSchema, { content })
+    this.#file = deps.openFile(STATE_FILES.stock, fileSchema, { content })
     const saved = this.#file.load()
     this.#held = saved?.nodeId === nodeId ? saved.share : null
     this.#reported = new Map(Object.entries(saved?.reported ?? {}))
@@ -90,7 +88,7 @@ export class AddressStock {
 
   /** Returns the addresses that this node may give out now, or null if it keeps no stock on the network. */
   on(network: NetworkRecord): StockItem[] | null {
-    const { clusterState, replica, unreported } = this.#deps
+    const { clusterState, replica, unreported } = this.deps
     const share = commonShare(this.#held, this.#recorded()?.share ?? null)
     // A leader of the last release ignores shares.
     if (!share || !isUpgraded(clusterState.nodes.values())) return null
@@ -101,14 +99,14 @@ export class AddressStock {
   /** Whether the cluster, and so every other node, still has an endpoint at a position that this node has freed. */
   isStillListed(networkId: string, position: number): boolean {
     const entry = exceptionOf(networkId, position)
-    return this.#reported.entries().some(([id, each]) => each === entry && this.#deps.pendingRemovals.has(id))
+    return this.#reported.entries().some(([id, each]) => each === entry && this.deps.pendingRemovals.has(id))
   }
 
   /** Gives up a position, or all of a network. Resolves to true once the leader has recorded that. */
   async release({ networkId, position }: RequestParams<"releaseStock">): Promise<boolean> {
     const entry = exceptionOf(networkId, this.#released.size < SHARE_ENTRIES_MAX / 2 ? position : null)
     if (this.#released.size >= SHARE_ENTRIES_MAX) return false
-    this.#released.set(entry, this.#deps.clock.monotonic() + RELEASED_FOR_MS)
+    this.#released.set(entry, this.deps.clock.monotonic() + RELEASED_FOR_MS)
     await this.#claiming.run()
     const stock = this.#recorded()
     return !stock?.isInDoubt && (stock?.share?.except.includes(entry) ?? true)
@@ -121,7 +119,7 @@ export class AddressStock {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     this.#updateReported({ snapshot, changes })
-    const isBig = this.#deps.clusterState.alive.size > STOCK_NODES_MAX
+    const isBig = this.deps.clusterState.alive.size > STOCK_NODES_MAX
     if (isBig && this.#has(null)) return
     const crowded = changes.flatMap((change) => this.#crowdedBy(change) ?? [])
     for (const id of crowded) this.#crowded.add(id)
@@ -136,7 +134,7 @@ export class AddressStock {
   }
 
   measures(): Measure[] {
-    const { clusterState, replica } = this.#deps
+    const { clusterState, replica } = this.deps
     const { nodes, networks } = clusterState
     const isReady = this.isSettled && isUpgraded(nodes.values()) && networks.keys().every((id) => replica.covers(id))
     return [gauge("ovl_address_stock", "Whether this node can start new containers without a server", Number(isReady))]
@@ -149,13 +147,13 @@ export class AddressStock {
   /** Returns the id of the network on which the change takes an address that a share can have. */
   #crowdedBy({ type, value }: Change): string | undefined {
     if (!value || (type !== "endpoint" && type !== "reservation" && type !== "service")) return undefined
-    const network = this.#deps.clusterState.networks.get(value.networkId)
+    const network = this.deps.clusterState.networks.get(value.networkId)
     const addresses = "vips" in value ? value.vips : "ip" in value ? addressesOf(value).map(bareIp) : value.addresses
     return network && addresses.some((each) => positionOf(network, each) !== null) ? network.id : undefined
   }
 
   #updateReported({ snapshot, changes }: Pick<ChangeBatch, "snapshot" | "changes">): void {
-    const { nodeId, clusterState, unreported, pendingRemovals } = this.#deps
+    const { nodeId, clusterState, unreported, pendingRemovals } = this.deps
     const ended = [...this.#reported.keys()].filter((id) => !clusterState.endpoints.has(id) && !pendingRemovals.has(id))
     for (const id of ended) this.#reported.delete(id)
     const before = this.#reported.size
@@ -169,14 +167,14 @@ export class AddressStock {
   }
 
   #positionInSlot(endpoint: EndpointRecord): number | null {
-    const network = this.#deps.clusterState.networks.get(endpoint.networkId)
+    const network = this.deps.clusterState.networks.get(endpoint.networkId)
     const [ip] = addressesOf(endpoint)
     const position = network && ip ? positionOf(network, bareIp(ip)) : null
     return position !== null && this.#held && position % this.#held.slots === this.#held.slot ? position : null
   }
 
   #recorded() {
-    return this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.stock
+    return this.deps.clusterState.nodes.get(this.deps.nodeId)?.stock
   }
 
   /** Whether the record and the file both have exactly this share. */
@@ -186,7 +184,7 @@ export class AddressStock {
   }
 
   async #claim(): Promise<JobResult> {
-    const { nodeId: id, clusterState, cluster, replica, unreported, clock } = this.#deps
+    const { nodeId: id, clusterState, cluster, replica, unreported, clock } = this.deps
     for (const [entry, end] of this.#released) if (end <= clock.monotonic()) this.#released.delete(entry)
     if (!this.#isSynced || clusterState.nodes.get(id)?.state !== "member") return "done"
     // Only a leader of this release asks for addresses.
@@ -200,7 +198,7 @@ export class AddressStock {
     const { isGranted, revision } = await cluster.claimShare(claim)
     await replica.waitForRevision(revision)
     if (!isGranted) return "again"
-    if (!Bun.deepEquals(share, this.#held)) await this.#deps.flushClusterState()
+    if (!Bun.deepEquals(share, this.#held)) await this.deps.flushClusterState()
     await this.#hold(share)
     return this.#released.size > 0 ? "again" : "done"
   }
@@ -214,7 +212,7 @@ export class AddressStock {
 
   /** Returns the share that this node should have, as far as the leader would grant it. */
   #wanted(): Share | null {
-    const { nodeId, clusterState } = this.#deps
+    const { nodeId, clusterState } = this.deps
     const members = memberNodes(clusterState.nodes)
     const slots = slotsFor(members.length)
     if (slots === null) return null
@@ -231,7 +229,7 @@ export class AddressStock {
   }
 
   #depths(share: Share): Share["depths"] {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     const depths = [...this.#crowded].sort().flatMap((id) => {
       const network = clusterState.networks.get(id)
       const depth = network ? depthFor(clusterState, network, share) : 0

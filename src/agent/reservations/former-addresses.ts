@@ -65,19 +65,17 @@ export interface FormerAddressesOptions extends Pick<AgentContext, "nodeId" | "c
 }
 
 export class FormerAddresses {
-  readonly #deps: FormerAddressesOptions
   readonly #file: StateFile<z.infer<typeof fileSchema>>
   /** The last addresses of each container on each network, oldest first. */
   #entries: FormerAddress[]
   /** Called after each change of the entries. */
   onChange = () => {}
 
-  constructor(options: FormerAddressesOptions) {
-    this.#deps = options
-    const content = () => (this.#entries.length > 0 ? { clusterId: options.clusterId, entries: this.#entries } : null)
-    this.#file = options.stateFiles.open(STATE_FILES.addresses, fileSchema, { content })
+  constructor(private readonly deps: FormerAddressesOptions) {
+    const content = () => (this.#entries.length > 0 ? { clusterId: deps.clusterId, entries: this.#entries } : null)
+    this.#file = deps.stateFiles.open(STATE_FILES.addresses, fileSchema, { content })
     const file = this.#file.load()
-    this.#entries = file?.clusterId === options.clusterId ? file.entries : []
+    this.#entries = file?.clusterId === deps.clusterId ? file.entries : []
   }
 
   get all(): readonly FormerAddress[] {
@@ -103,7 +101,7 @@ export class FormerAddresses {
    * Returns a function that tests whether an endpoint of this node has one of an entry's addresses, as of this call.
    */
   usage(): (entry: Pick<FormerAddress, "networkId" | "addresses">) => boolean {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const used = new Set(
       clusterState
         .endpointsOfNode(nodeId)
@@ -142,7 +140,7 @@ export class FormerAddresses {
   /** Records when a container stopped, and returns its entry. Call when the endpoint with these addresses is removed. */
   stopped({ networkId, addresses }: Pick<FormerAddress, "networkId" | "addresses">): FormerAddress | undefined {
     const entry = this.#entries.find((each) => each.networkId === networkId && each.addresses[0] === addresses[0])
-    if (entry) this.update(entry, { stoppedAt: this.#deps.clock.now() })
+    if (entry) this.update(entry, { stoppedAt: this.deps.clock.now() })
     return entry
   }
 

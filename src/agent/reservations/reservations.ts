@@ -33,7 +33,6 @@ export interface ReservationsOptions
 }
 
 export class Reservations {
-  readonly #deps: ReservationsOptions
   readonly #syncing: Job
   readonly #members: AwaitedMembers
   /** The error of the last sync, or null. */
@@ -54,13 +53,12 @@ export class Reservations {
   /** When each refused claim was first refused, by id, on the monotonic clock. */
   readonly #refusedSince = new Map<string, number>()
 
-  constructor(options: ReservationsOptions) {
-    this.#deps = options
-    this.#members = new AwaitedMembers(options)
+  constructor(private readonly deps: ReservationsOptions) {
+    this.#members = new AwaitedMembers(deps)
     this.#syncing = new Job(() => this.#sync().catch((error) => this.#failed(asOvlError(error))), {
-      retry: { clock: options.clock, ms: SYNC_RETRY_MS },
+      retry: { clock: deps.clock, ms: SYNC_RETRY_MS },
     })
-    options.former.onChange = () => this.#syncing.request(SYNC_DELAY_MS)
+    deps.former.onChange = () => this.#syncing.request(SYNC_DELAY_MS)
   }
 
   /**
@@ -76,7 +74,7 @@ export class Reservations {
    * container which starts without a server finds its peers.
    */
   networks(): string[] {
-    return this.#deps.former.all.flatMap(({ networkId, reservation }) => (reservation?.isHeld ? networkId : []))
+    return this.deps.former.all.flatMap(({ networkId, reservation }) => (reservation?.isHeld ? networkId : []))
   }
 
   clusterStateSynced(): void {
@@ -85,7 +83,7 @@ export class Reservations {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const { former, nodeId } = this.#deps
+    const { former, nodeId } = this.deps
     this.#isUnsure ||= snapshot
     const hasRemoved = (kind: string) => changes.some(({ type, value }) => type === kind && value === null)
     const endsWithEndpoint = ({ manager, reservation, service }: FormerAddress) =>
@@ -101,7 +99,7 @@ export class Reservations {
   }
 
   measures(): Measure[] {
-    const held = this.#deps.former.all.filter((each) => this.holds(each) && each.addresses.length > 0)
+    const held = this.deps.former.all.filter((each) => this.holds(each) && each.addresses.length > 0)
     return [
       gauge("ovl_reservations", "Reservations on which this node's containers can start without a server", held.length),
     ]
@@ -109,7 +107,7 @@ export class Reservations {
 
   /** Gives addresses up for another endpoint. Returns false if a container uses them. Throws the cluster's errors. */
   async release({ id, networkId, addresses }: RequestParams<"release">): Promise<boolean> {
-    const { former } = this.#deps
+    const { former } = this.deps
     if (former.usage()({ networkId, addresses })) return false
     for (const entry of former.all)
       if (entry.networkId === networkId && entry.addresses.some((each) => addresses.includes(each)))
@@ -125,7 +123,7 @@ export class Reservations {
    * the system's error.
    */
   eraseForeignRecords(): void {
-    const { clusterState, former } = this.#deps
+    const { clusterState, former } = this.deps
     former.forget(({ networkId }) => !clusterState.networks.has(networkId))
     former.save()
   }
@@ -137,8 +135,8 @@ export class Reservations {
   async #sync(): Promise<JobResult> {
     this.#failure = null
     if (!this.#isSynced) return "done"
-    if (!this.#deps.contact.isUp) return "again"
-    if (this.#sparesUnknown && !this.#deps.former.isDamaged) {
+    if (!this.deps.contact.isUp) return "again"
+    if (this.#sparesUnknown && !this.deps.former.isDamaged) {
       this.#sparesUnknown = false
       this.#isUnsure = true
     }
@@ -150,13 +148,13 @@ export class Reservations {
   #failed(error: OvlError): JobResult {
     this.#failure = error
     this.#isUnsure = true
-    this.#deps.log.debug("cannot update the reservations, will retry", { why: error.message })
+    this.deps.log.debug("cannot update the reservations, will retry", { why: error.message })
     return "again"
   }
 
   /** Sends one batch of added and removed reservations. Returns false if nothing was left to send. */
   async #sendChanges(): Promise<boolean> {
-    const { nodeId, cluster, contact, former } = this.#deps
+    const { nodeId, cluster, contact, former } = this.deps
     const claims = this.#claims()
     const list = this.#isUnsure
     if (list) for (const id of this.#sent.keys()) this.#sent.set(id, null)
@@ -183,10 +181,10 @@ export class Reservations {
 
   #answered(claim: Claim, isAccepted: boolean): void {
     this.#sent.set(claim.id, JSON.stringify(claim))
-    const entry = this.#deps.former.all.find(({ reservation }) => reservation?.id === claim.id)
+    const entry = this.deps.former.all.find(({ reservation }) => reservation?.id === claim.id)
     if (!entry?.reservation) return
     entry.reservation.isHeld = isAccepted && claim.addresses.length > 0
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     if (isAccepted) this.#refusedSince.delete(claim.id)
     else if (!this.#refusedSince.has(claim.id)) this.#refusedSince.set(claim.id, now)
     // Give the addresses up only after TAKEN_RETRIED_MS. After a restore, a lost network comes back and a removed
@@ -196,7 +194,7 @@ export class Reservations {
 
   /** Returns the reservations that the store should have, by id. All other reservations are dropped in memory. */
   #claims(): Map<string, Claim> {
-    const { clusterState, former } = this.#deps
+    const { clusterState, former } = this.deps
     former.forget(({ networkId }) => !clusterState.networks.has(networkId))
     this.#members.update()
     const isInUse = former.usage()
@@ -218,6 +216,6 @@ export class Reservations {
   }
 
   #newReservation(isAddressless: boolean): FormerAddress["reservation"] {
-    return { id: randomHex(this.#deps.random, 32), isHeld: false, isAddressless }
+    return { id: randomHex(this.deps.random, 32), isHeld: false, isAddressless }
   }
 }

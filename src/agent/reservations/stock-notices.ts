@@ -30,7 +30,6 @@ export interface StockNoticesOptions extends Pick<AgentContext, "nodeId" | "clus
 }
 
 export class StockNotices {
-  readonly #deps: StockNoticesOptions
   readonly #timer: Timer
   /** The last notice of each node that has unreported endpoints, by node id. */
   readonly #received = new Map<string, { vnis: readonly number[]; isEnded: boolean; silentIntervals: number }>()
@@ -40,9 +39,8 @@ export class StockNotices {
   /** The rows that the kernel has for other nodes' stocks, as text. */
   #rows = ""
 
-  constructor(options: StockNoticesOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#tick())
+  constructor(private readonly deps: StockNoticesOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#tick())
   }
 
   applyBatch({ changes }: ChangeBatch, source: BatchSource): void {
@@ -66,13 +64,13 @@ export class StockNotices {
 
   /** A node without a share is in a cluster that is too large for notices to all nodes. */
   #networkIds(): Set<string> {
-    const { nodeId, clusterState, unreported } = this.#deps
+    const { nodeId, clusterState, unreported } = this.deps
     const endpoints = clusterState.nodes.get(nodeId)?.stock?.share ? unreported.own() : []
     return new Set(endpoints.map(({ networkId }) => networkId))
   }
 
   #announce(): void {
-    const { nodeId, clusterState, send } = this.#deps
+    const { nodeId, clusterState, send } = this.deps
     this.#announced = this.#networkIds()
     this.#endNoticesLeft = this.#announced.size > 0 ? END_NOTICES : this.#endNoticesLeft - 1
     this.#timer.setUnlessPending(INTERVAL_MS)
@@ -90,7 +88,7 @@ export class StockNotices {
 
   /** Rows stay while the cluster cannot have given this node the endpoints, even if the other node's daemon has stopped. */
   #tick(): void {
-    const { clusterState, contact } = this.#deps
+    const { clusterState, contact } = this.deps
     if (this.#endNoticesLeft > 0) this.#announce()
     const before = this.#received.size
     for (const [id, notice] of this.#received) {
@@ -104,7 +102,7 @@ export class StockNotices {
   }
 
   #follow(): void {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     const nodesByVni = new Map<number, string[]>()
     for (const [id, { vnis }] of this.#received) for (const vni of vnis) nodesByVni.getOrInsert(vni, []).push(id)
     const networks = clusterState.networks.values().filter(({ vni }) => nodesByVni.has(vni))
@@ -115,7 +113,7 @@ export class StockNotices {
 
   /** The data plane writes only the rows of endpoints by itself. It removes them even if a stock has their address. */
   #updateRows(): void {
-    const { nodeId, clusterState, reconcile } = this.#deps
+    const { nodeId, clusterState, reconcile } = this.deps
     const { byNetwork } = clusterState.indexOfNode(nodeId)
     const local = [...clusterState.unreportedOn.keys()].filter((id) => byNetwork.count(id) > 0)
     const rowsOn = (id: string) => [stockPeers(clusterState, nodeId, id), [...clusterState.nodesOf(id)]]

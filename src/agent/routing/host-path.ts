@@ -24,15 +24,13 @@ export class HostPath {
    * admit only some servers and ports, so one target that passes is enough.
    */
   known: RouteTarget | null = null
-  readonly #deps: HostPathOptions
-  readonly #prefix: string
   /** The first target of the last probe that failed, and the device by which it should have left. */
   #failed: { target: RouteTarget; leavesBy: string | undefined; isLost: boolean } | null = null
 
-  constructor(options: HostPathOptions, prefix: string) {
-    this.#deps = options
-    this.#prefix = prefix
-  }
+  constructor(
+    private readonly deps: HostPathOptions,
+    private readonly prefix: string,
+  ) {}
 
   /** Probes the path once. A failure's detail is worded to follow the node's name. Throws the kernel's errors. */
   async probe(sender: ProbeSender): Promise<ProbeResult> {
@@ -49,11 +47,11 @@ export class HostPath {
     const { target, leavesBy, isLost } = this.#failed
     const packet = { ...target, from: sender.from, arrivesAt: EGRESS_BRIDGE_NAME, leavesBy }
     // The trace of a probe that passes would name ovl's own rule, which stops it.
-    return this.#deps.causes.find([packet], isLost ? () => this.#deps.prober.probe(sender, [target]) : undefined)
+    return this.deps.causes.find([packet], isLost ? () => this.deps.prober.probe(sender, [target]) : undefined)
   }
 
   async #probe(sender: ProbeSender, targets: readonly RouteTarget[]): Promise<ProbeResult> {
-    const caught = await this.#deps.prober.probe(sender, targets)
+    const caught = await this.deps.prober.probe(sender, targets)
     const ways = caught.filter(({ isLocal }) => !isLocal).map(({ target }) => this.#wayOf(sender, target))
     const passed = ways.find(({ device, leavesBy }) => device === (leavesBy ?? device))
     if (passed) {
@@ -65,8 +63,8 @@ export class HostPath {
     const way = ways[0] ?? this.#wayOf(sender, targets[0]!)
     this.#failed = { ...way, isLost: ways.length === 0 }
     const detail = ways[0]
-      ? `sends packets for ${this.#prefix} by ${way.device} instead of ${way.leavesBy}`
-      : `does not forward packets to ${this.#prefix}`
+      ? `sends packets for ${this.prefix} by ${way.device} instead of ${way.leavesBy}`
+      : `does not forward packets to ${this.prefix}`
     return { state: "failing", detail }
   }
 
@@ -74,7 +72,7 @@ export class HostPath {
   #wayOf({ from }: ProbeSender, target: RouteTarget) {
     const leavesBy = this.#lanDevice(target)
     const route = leavesBy
-      ? this.#deps.kernel.diagnostics.route(HOST_NAMESPACE, target.to, from, EGRESS_BRIDGE_NAME)
+      ? this.deps.kernel.diagnostics.route(HOST_NAMESPACE, target.to, from, EGRESS_BRIDGE_NAME)
       : null
     return { target, leavesBy, device: route?.device ?? leavesBy }
   }
@@ -86,19 +84,19 @@ export class HostPath {
 
   /** Returns the servers that have answered most recently, and then guesses within the host's route to the prefix. */
   #candidates({ ns }: ProbeSender): RouteTarget[] {
-    const { routerNamespaces } = this.#deps.kernel
+    const { routerNamespaces } = this.deps.kernel
     const contacts = routerNamespaces
-      .contacts(ns, familyOf(this.#prefix))
-      .filter((each) => isIn(this.#prefix, each))
+      .contacts(ns, familyOf(this.prefix))
+      .filter((each) => isIn(this.prefix, each))
       .sort((a, b) => a.answeredAgoMs - b.answeredAgoMs)
       .slice(0, CONTACTS_TRIED_MAX)
       .map(({ to, protocol, port }) => ({ to, protocol, port }))
-    return [...contacts, ...guessedTargets(routerNamespaces.hostRoute(this.#prefix)?.part ?? this.#prefix)]
+    return [...contacts, ...guessedTargets(routerNamespaces.hostRoute(this.prefix)?.part ?? this.prefix)]
   }
 
   /** Leaves out the addresses of the network, of the egress bridge and of the host, which the route does not carry. */
   #usable({ ns }: ProbeSender, targets: readonly RouteTarget[]) {
-    const { diagnostics } = this.#deps.kernel
+    const { diagnostics } = this.deps.kernel
     return targets.values().filter(({ to }) => {
       const inside = diagnostics.route(ns, to, null)
       return (
@@ -111,9 +109,9 @@ export class HostPath {
 
   /** Returns the device of the LAN that has the target. Any device may be right for a target behind a gateway. */
   #lanDevice({ to }: RouteTarget): string | undefined {
-    const { diagnostics, routerNamespaces } = this.#deps.kernel
+    const { diagnostics, routerNamespaces } = this.deps.kernel
     const route = diagnostics.route(HOST_NAMESPACE, to, null)
-    return route?.via === null && routerNamespaces.hostRoute(this.#prefix)?.isDefault === false
+    return route?.via === null && routerNamespaces.hostRoute(this.prefix)?.isDefault === false
       ? route.device
       : undefined
   }

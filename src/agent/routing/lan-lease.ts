@@ -35,18 +35,15 @@ export interface LanLeaseOptions {
 }
 
 export class LanLease {
-  readonly #deps: LanLeaseOptions
   #sockets: { lan: FrameListener; loopback: FrameListener } | null = null
   /** Until when another node's router counts as having replaced this router, on the monotonic clock. */
   #supersededUntil = Number.NEGATIVE_INFINITY
 
-  constructor(options: LanLeaseOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: LanLeaseOptions) {}
 
   /** Whether a newer router namespace on another node is announcing itself. */
   get isSuperseded(): boolean {
-    return this.#deps.clock.monotonic() < this.#supersededUntil
+    return this.deps.clock.monotonic() < this.#supersededUntil
   }
 
   /**
@@ -54,11 +51,11 @@ export class LanLease {
    * error.
    */
   renew(): void {
-    const { mac } = this.#deps.endpoint
+    const { mac } = this.deps.endpoint
     this.#sockets ??= this.#open()
     for (const type of Object.values(ETHERTYPE))
       this.#sockets.loopback.send(concat(BROADCAST, macBytes(mac), uint16(type), new Uint8Array(ARP_FRAME_BYTES)))
-    this.#sockets.lan.send(announcementOf(this.#deps.endpoint))
+    this.#sockets.lan.send(announcementOf(this.deps.endpoint))
   }
 
   /** Closes the sockets. The next `renew` opens them again. */
@@ -69,7 +66,7 @@ export class LanLease {
   }
 
   #open(): { lan: FrameListener; loopback: FrameListener } {
-    const { endpoint, device, sockets } = this.#deps
+    const { endpoint, device, sockets } = this.deps
     const common = {
       bufferBytes: BUFFER_BYTES,
       onFrame: (frame: Uint8Array) => this.#receive(frame),
@@ -88,7 +85,7 @@ export class LanLease {
   }
 
   #receive(frame: Uint8Array): void {
-    const { endpoint, clock, onSuperseded } = this.#deps
+    const { endpoint, clock, onSuperseded } = this.deps
     const trailer = Buffer.from(frame.subarray(ARP_FRAME_BYTES))
     if (frame.length < ANNOUNCEMENT_BYTES || !isSameList(trailer.subarray(0, TRAILER_MARK.length), TRAILER_MARK)) return
     if (trailer.readUIntBE(TRAILER_MARK.length, TIME_BYTES) <= Date.parse(endpoint.created)) return

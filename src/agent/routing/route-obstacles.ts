@@ -33,17 +33,14 @@ export interface RouteObstaclesOptions {
 }
 
 export class RouteObstacles {
-  readonly #deps: RouteObstaclesOptions
   /** The public prefixes on the host's links, cached because reading them lists all devices and routes. */
   #onLink: string[] | null = null
 
-  constructor(options: RouteObstaclesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: RouteObstaclesOptions) {}
 
   /** Returns what the host can carry of the group's routes. It reads the kernel, and throws the kernel's errors. */
   of({ networkId, device, routes }: RouteGroup): RouterCapability {
-    const { clusterState, kernel } = this.#deps
+    const { clusterState, kernel } = this.deps
     const subnets = subnetsOf(clusterState, networkId)
     const families = new Set(subnets.map(familyOf))
     const carried = new Set<string>()
@@ -64,8 +61,8 @@ export class RouteObstacles {
 
   /** Whether the host sends the packets of a route to a subnet by its default route. Throws the kernel's errors. */
   usesDefaultGateway({ id, to, device }: RouteRecord): boolean {
-    if (to === DEFAULT_DESTINATION || device !== undefined || this.#deps.ownRoutes.ids.has(id)) return false
-    return this.#deps.kernel.routerNamespaces.hostRoute(to)?.isDefault === true
+    if (to === DEFAULT_DESTINATION || device !== undefined || this.deps.ownRoutes.ids.has(id)) return false
+    return this.deps.kernel.routerNamespaces.hostRoute(to)?.isDefault === true
   }
 
   /** Makes the next call of `of` read the host's links again. */
@@ -74,7 +71,7 @@ export class RouteObstacles {
   }
 
   #readOnLink(): string[] {
-    const { kernel } = this.#deps
+    const { kernel } = this.deps
     const { addresses, routes } = kernel.hostFacts()
     return publicOnLink({ addresses, routes: [...routes, ...kernel.ipv6Facts().routes] })
   }
@@ -84,7 +81,7 @@ export class RouteObstacles {
    * an interface on that bridge, whose subnet an internal network may overlap.
    */
   #whyOverlaps(subnets: readonly string[], prefix: string): string | null {
-    const text = this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.egressSubnet
+    const text = this.deps.clusterState.nodes.get(this.deps.nodeId)?.egressSubnet
     if (!text) return null
     const bridge = subnetOfInterface(text)
     if (subnetContainsSubnet(bridge, parseSubnet(prefix))) return `uses ${text} for its egress bridge`
@@ -93,7 +90,7 @@ export class RouteObstacles {
   }
 
   #whyNotReached({ id, to, device }: RouteRecord, prefix: string): string | null {
-    const { routerNamespaces } = this.#deps.kernel
+    const { routerNamespaces } = this.deps.kernel
     if (device !== undefined) {
       const hasCarrier = routerNamespaces.hasCarrier(device)
       if (hasCarrier === null) return `has no interface ${device}`
@@ -102,8 +99,8 @@ export class RouteObstacles {
     const found = routerNamespaces.hostRoute(prefix)
     if (!found)
       return `has no ${to === DEFAULT_DESTINATION ? `IPv${familyOf(prefix)} default route` : `route to ${to}`}`
-    if (to !== DEFAULT_DESTINATION && !found.isDefault) this.#deps.ownRoutes.add(id)
-    else if (this.#deps.ownRoutes.ids.has(id)) return `has lost its route to ${to}`
+    if (to !== DEFAULT_DESTINATION && !found.isDefault) this.deps.ownRoutes.add(id)
+    else if (this.deps.ownRoutes.ids.has(id)) return `has lost its route to ${to}`
     return found.hasCarrier ? null : `has no carrier on ${found.device}`
   }
 }

@@ -55,8 +55,6 @@ type Part = "host" | "destination"
 
 export class RouteWatch {
   readonly path: HostPath
-  readonly #deps: RouteWatchOptions
-  readonly #prefix: string
   readonly #servers: readonly RouteTarget[]
   readonly #monitors = new Map<Part, Monitor>()
   /** The parts that have no result from the present source yet. */
@@ -69,11 +67,12 @@ export class RouteWatch {
   #silent: RouteTarget | null = null
   #hasPassed = false
 
-  constructor(options: RouteWatchOptions, prefix: string) {
-    this.#deps = options
-    this.#prefix = prefix
-    this.#servers = options.routeProbes.filter((each) => isIn(prefix, each))
-    this.path = new HostPath(options, prefix)
+  constructor(
+    private readonly deps: RouteWatchOptions,
+    private readonly prefix: string,
+  ) {
+    this.#servers = deps.routeProbes.filter((each) => isIn(prefix, each))
+    this.path = new HostPath(deps, prefix)
   }
 
   get fault(): RouteFault | null {
@@ -104,7 +103,7 @@ export class RouteWatch {
     this.#source = source
     this.#hasPassed = false
     if (!source) return
-    this.#forwardsSince = this.#deps.clock.monotonic()
+    this.#forwardsSince = this.deps.clock.monotonic()
     const from = this.#addressOf(source)
     if (from && source.egress) {
       const macOf = (address: string) => macOfAddress(bareIp(address))
@@ -158,8 +157,8 @@ export class RouteWatch {
         this.#hasPassed ||= result?.state === "working" && this.isDecided && this.fault === null
       }
     }
-    const subject = { function: "route", subject: this.#prefix } as const
-    const options = { clock: this.#deps.clock, subject, idleMs: ROUTE_PROBE_MS, findCause }
+    const subject = { function: "route", subject: this.prefix } as const
+    const options = { clock: this.deps.clock, subject, idleMs: ROUTE_PROBE_MS, findCause }
     const monitor: Monitor = new Monitor({ ...options, probe: probeAndDecide, onChange: decide })
     this.#monitors.set(part, monitor)
     this.#undecided.add(part)
@@ -167,21 +166,21 @@ export class RouteWatch {
   }
 
   #addressOf({ egress }: WatchSource): string | null {
-    const address = familyOf(this.#prefix) === 4 ? egress?.ip : egress?.ip6
+    const address = familyOf(this.prefix) === 4 ? egress?.ip : egress?.ip6
     return address ? bareIp(address) : null
   }
 
   async #probeHost(sender: ProbeSender): Promise<ProbeResult> {
     const result = await this.path.probe(sender)
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     this.#forwardsSince = result.state === "failing" ? Number.POSITIVE_INFINITY : Math.min(this.#forwardsSince, now)
     if (result.state !== "failing") return result
-    const isExcused = this.#failureOf("host") === null && this.#deps.isChanging()
+    const isExcused = this.#failureOf("host") === null && this.deps.isChanging()
     return isExcused ? inconclusive("ovl is changing the host's interfaces") : result
   }
 
   async #probeServers({ ns }: WatchSource): Promise<ProbeResult> {
-    const { clock, connect } = this.#deps
+    const { clock, connect } = this.deps
     const deadline = new AbortController()
     const timer = new Timer(clock, () => deadline.abort())
     timer.set(CONNECT_TIMEOUT_MS)
@@ -196,12 +195,12 @@ export class RouteWatch {
   }
 
   #readAnswers({ ns }: WatchSource): ProbeResult {
-    const { kernel, clock } = this.#deps
+    const { kernel, clock } = this.deps
     const contacts = kernel.routerNamespaces
-      .contacts(ns, familyOf(this.#prefix))
-      .filter((each) => isIn(this.#prefix, each))
+      .contacts(ns, familyOf(this.prefix))
+      .filter((each) => isIn(this.prefix, each))
     // Attempts that this host has lost say nothing about the destination.
-    const silent = silentContacts(this.#prefix, contacts, clock.monotonic() - this.#forwardsSince)
+    const silent = silentContacts(this.prefix, contacts, clock.monotonic() - this.#forwardsSince)
     this.#silent = silent[0] ?? null
     if (silent.length > 0) {
       const addresses = [...new Set(silent.map(({ to }) => to))].slice(0, NAMED_MAX).join(", ")
@@ -216,7 +215,7 @@ export class RouteWatch {
   }
 
   async #findCause(source: WatchSource): Promise<FoundCause | null> {
-    const { causes, kernel } = this.#deps
+    const { causes, kernel } = this.deps
     if (!this.#silent) return null
     const { to, protocol, port } = this.#silent
     const from = this.#addressOf(source)

@@ -13,7 +13,6 @@ const OFFER_KEPT_MS = 60_000
 export const HOLD_DOWN_MS = 600_000
 
 export class RouterHealth {
-  readonly #deps: RouteWatchOptions
   /** The watches of the prefixes that the host has a route and a carrier for. */
   readonly #watches = new Map<string, RouteWatch>()
   /** These three times are monotonic. */
@@ -21,13 +20,11 @@ export class RouterHealth {
   #offeredAt = Number.NEGATIVE_INFINITY
   #heldUntil = Number.NEGATIVE_INFINITY
 
-  constructor(options: RouteWatchOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: RouteWatchOptions) {}
 
   /** Whether this node needs probes while it stands by: it is asked to take over, or waits for a fault to end. */
   get needsTrial(): boolean {
-    const isAsked = this.#deps.clock.monotonic() - this.#askedAt < QUESTION_KEPT_MS
+    const isAsked = this.deps.clock.monotonic() - this.#askedAt < QUESTION_KEPT_MS
     return isAsked || this.#watches.values().some((watch) => obstacleOf(watch) !== null)
   }
 
@@ -52,9 +49,9 @@ export class RouterHealth {
       watch.close()
       this.#watches.delete(prefix)
     }
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     for (const prefix of carried) {
-      const watch = this.#watches.getOrInsertComputed(prefix, () => new RouteWatch(this.#deps, prefix))
+      const watch = this.#watches.getOrInsertComputed(prefix, () => new RouteWatch(this.deps, prefix))
       watch.setSource(source)
       const hasNeverPassed = source?.isRouter && watch.isDecided && !watch.hasPassed && obstacleOf(watch) !== null
       if (hasNeverPassed && now - this.#offeredAt < OFFER_KEPT_MS) this.#heldUntil = now + HOLD_DOWN_MS
@@ -80,7 +77,7 @@ export class RouterHealth {
 
   /** Records that the router's node looks for a better one, which starts the probes of this node. */
   ask({ targets }: TakeoverQuestion): void {
-    this.#askedAt = this.#deps.clock.monotonic()
+    this.#askedAt = this.deps.clock.monotonic()
     for (const [prefix, { path }] of this.#watches) path.known ??= targets.find((each) => isIn(prefix, each)) ?? null
   }
 
@@ -89,11 +86,11 @@ export class RouterHealth {
    * cannot be probed offers itself only if the router's node is known to fail, which `needsProbes` denies.
    */
   whyNoOffer(canBeProbed: boolean, needsProbes = false): string | null {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     if (now < this.#heldUntil) return "has failed to carry the route after its last takeover"
     // The probes of a host that is short of a resource find no obstacle, because their loss proves nothing.
     const hasPassed = canBeProbed && this.#watches.values().every((watch) => watch.hasPassed)
-    const shortage = hasPassed ? null : this.#deps.drops.reason()
+    const shortage = hasPassed ? null : this.deps.drops.reason()
     if (shortage !== null) return `cannot be probed: ${shortage}`
     if (!canBeProbed && needsProbes) return "cannot be probed"
     if (canBeProbed && !this.#watches.values().every(({ isDecided }) => isDecided)) return "has not been probed yet"

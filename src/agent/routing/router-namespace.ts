@@ -35,8 +35,6 @@ export class RouterNamespace {
   /** The group of routes. The owner of this object replaces it when the routes change. */
   group: RouteGroup
   readonly health: RouterHealth
-  readonly #deps: RouterNamespaceOptions
-  readonly #host: RouteObstacles
   readonly #placement: RouterPlacement
   #capability: RouterCapability = { carried: [], obstacles: [], hostAddresses: [], onLink: [] }
   #written: { endpointId: string; state: RouterNamespaceState } | null = null
@@ -44,17 +42,19 @@ export class RouterNamespace {
   #failure: string | null = null
   #isClosed = false
 
-  constructor(options: RouterNamespaceOptions, host: RouteObstacles, group: RouteGroup) {
-    this.#deps = options
-    this.#host = host
+  constructor(
+    private readonly deps: RouterNamespaceOptions,
+    private readonly host: RouteObstacles,
+    group: RouteGroup,
+  ) {
     this.group = group
-    this.health = new RouterHealth(options.watching)
-    this.#placement = new RouterPlacement(options)
+    this.health = new RouterHealth(deps.watching)
+    this.#placement = new RouterPlacement(deps)
   }
 
   /** The router's endpoint on this node, or null while this node stands by. */
   get endpoint(): EndpointRecord | null {
-    return routerOn(this.#deps.clusterState, this.#deps.nodeId, this.group)
+    return routerOn(this.deps.clusterState, this.deps.nodeId, this.group)
   }
 
   /** Whether the router has no endpoint on this node, and no failed creation is waiting for another attempt. */
@@ -64,7 +64,7 @@ export class RouterNamespace {
 
   /** The group under the name and the namespace of the endpoint from which this node is probed while it stands by. */
   get trial(): RouteGroup {
-    const relay = trialName(this.group.relay, this.#deps.nodeId)
+    const relay = trialName(this.group.relay, this.deps.nodeId)
     return { ...this.group, relay, ns: routerNamespacePath(this.group.networkId, relay) }
   }
 
@@ -102,9 +102,9 @@ export class RouterNamespace {
   /** Reads from the kernel which of the group's routes this host can forward. Never throws. */
   observe(): void {
     try {
-      this.#capability = this.#host.of(this.group)
+      this.#capability = this.host.of(this.group)
     } catch (error) {
-      this.#deps.log.warn("cannot read the routes of the host", { why: messageOf(error) })
+      this.deps.log.warn("cannot read the routes of the host", { why: messageOf(error) })
     }
   }
 
@@ -121,7 +121,7 @@ export class RouterNamespace {
 
   #configure(compares: boolean): void {
     const { endpoint } = this
-    const { dataplane, log } = this.#deps
+    const { dataplane, log } = this.deps
     if (this.#lease && this.#lease.endpointId !== endpoint?.id) this.#closeLease()
     if (endpoint === null) {
       this.#written = null
@@ -168,7 +168,7 @@ export class RouterNamespace {
   }
 
   get #trialEndpoint(): EndpointRecord | null {
-    return routerOn(this.#deps.clusterState, this.#deps.nodeId, this.trial)
+    return routerOn(this.deps.clusterState, this.deps.nodeId, this.trial)
   }
 
   /**
@@ -178,7 +178,7 @@ export class RouterNamespace {
   get #canBeProbed(): boolean {
     if (this.group.device === undefined) return !this.#placement.hasTrialFailed
     const { carried, hostAddresses } = this.#capability
-    const servers = this.#deps.watching.routeProbes
+    const servers = this.deps.watching.routeProbes
     return carried.every(
       (prefix) => !servers.some((each) => isIn(prefix, each)) || hostAddresses.some((to) => isIn(prefix, { to })),
     )
@@ -195,12 +195,12 @@ export class RouterNamespace {
     if (!health.needsTrial || !this.#canBeProbed) return null
     if (!hasEgress) return { ns: HOST_NAMESPACE, egress: null, isRouter: false }
     const trial = this.#trialEndpoint
-    if (!trial || this.#deps.dataplane.presence.isAttaching(trial)) return null
+    if (!trial || this.deps.dataplane.presence.isAttaching(trial)) return null
     return { ns: this.trial.ns, egress: trial.egress, isRouter: false }
   }
 
   #write(endpoint: EndpointRecord, compares: boolean): void {
-    const { clusterState, kernel, events } = this.#deps
+    const { clusterState, kernel, events } = this.deps
     const carried = this.#lease?.lease.isSuperseded ? [] : this.#capability.carried
     const state = desiredRouterNamespace(clusterState, { ...this.#capability, group: this.group, endpoint, carried })
     const isKnown = Bun.deepEquals(this.#written, { endpointId: endpoint.id, state })
@@ -223,7 +223,7 @@ export class RouterNamespace {
     const { endpoint } = this
     const lan = this.#written?.state.lan
     if (!endpoint || !lan?.isLeased) return
-    const { kernel, clock, log } = this.#deps
+    const { kernel, clock, log } = this.deps
     const options = { endpoint, device: lan.parent, sockets: kernel.sockets, clock, onSuperseded: () => this.program() }
     this.#lease ??= { endpointId: endpoint.id, lease: new LanLease(options) }
     try {
@@ -248,7 +248,7 @@ export class RouterNamespace {
   }
 
   async #gainIpv6(): Promise<void> {
-    const { kernel, endpoints, dataplane } = this.#deps
+    const { kernel, endpoints, dataplane } = this.deps
     if (!this.#lacksIpv6() || kernel.ipv6Facts().missing !== null) return
     const { id, egress } = this.endpoint!
     await dataplane.reconciler.applyChangedRecords(

@@ -42,7 +42,6 @@ export interface RouterPlacementOptions
 type Findings = Pick<TakeoverQuestion, "targets" | "needsProbes">
 
 export class RouterPlacement {
-  readonly #deps: RouterPlacementOptions
   /** Ends the subscription to the network's endpoints, which a node that is no server would not receive otherwise. */
   #release: (() => void) | null = null
   /**
@@ -59,18 +58,16 @@ export class RouterPlacement {
   #trialFailedAt = Number.NEGATIVE_INFINITY
   #isClosed = false
 
-  constructor(options: RouterPlacementOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: RouterPlacementOptions) {}
 
   /** Why this node could not create the router namespace within the last `FAILURE_KEPT_MS`, or null. */
   get failure(): string | null {
-    return this.#failure && this.#deps.clock.monotonic() - this.#failure.at < FAILURE_KEPT_MS ? this.#failure.why : null
+    return this.#failure && this.deps.clock.monotonic() - this.#failure.at < FAILURE_KEPT_MS ? this.#failure.why : null
   }
 
   /** Whether the endpoint for this node's probes could not be created within the last `FAILURE_KEPT_MS`. */
   get hasTrialFailed(): boolean {
-    return this.#deps.clock.monotonic() - this.#trialFailedAt < FAILURE_KEPT_MS
+    return this.deps.clock.monotonic() - this.#trialFailedAt < FAILURE_KEPT_MS
   }
 
   /**
@@ -78,7 +75,7 @@ export class RouterPlacement {
    * routes, including `failure`. Throws the cluster's errors while no server answers.
    */
   async decide(group: RouteGroup, obstacles: () => readonly Obstacle[], findings: Findings): Promise<void> {
-    const { clusterState, nodeId, replica } = this.#deps
+    const { clusterState, nodeId, replica } = this.deps
     this.#release ??= await replica.holdNetworks([group.networkId])
     if (this.#isClosed) return this.close()
     const router = () => routerOf(clusterState, group.routes[0]!)
@@ -97,7 +94,7 @@ export class RouterPlacement {
    * node runs the router, so that it cannot get the router's address. Throws while no server answers.
    */
   async createTrial(trial: RouteGroup): Promise<void> {
-    const { clusterState, clock, log } = this.#deps
+    const { clusterState, clock, log } = this.deps
     const router = routerOf(clusterState, trial.routes[0]!)
     if (this.#isClosed || this.hasTrialFailed || !router || !clusterState.alive.has(router.nodeId)) return
     try {
@@ -122,7 +119,7 @@ export class RouterPlacement {
     obstacles: readonly Obstacle[],
     findings: Findings,
   ): Promise<void> {
-    const { clock, endpoints, log } = this.#deps
+    const { clock, endpoints, log } = this.deps
     this.#failure = null
     const count = countOf(group, obstacles)
     this.#hinderedSince = count > 0 ? (this.#hinderedSince ?? clock.monotonic()) : null
@@ -138,7 +135,7 @@ export class RouterPlacement {
 
   /** Returns the number of routes that each other node cannot carry, by node id, for the nodes that answer. */
   async #countsOfOthers(group: RouteGroup, takeover?: TakeoverQuestion): Promise<Map<string, number>> {
-    const { clusterState, nodeId, requests } = this.#deps
+    const { clusterState, nodeId, requests } = this.deps
     const others = liveNodes(clusterState, group).filter((id) => id !== nodeId)
     const params = { networkIds: [group.networkId], revision: clusterState.revision, places: false, takeover }
     const counts = new Map<string, number>()
@@ -153,20 +150,20 @@ export class RouterPlacement {
       this.#failure = null
     } catch (error) {
       const { kind, code, message } = asOvlError(error)
-      const winner = routerOf(this.#deps.clusterState, group.routes[0]!)
+      const winner = routerOf(this.deps.clusterState, group.routes[0]!)
       if (kind === "unavailable") throw error
-      if (winner && this.#deps.clusterState.alive.has(winner.nodeId)) return
+      if (winner && this.deps.clusterState.alive.has(winner.nodeId)) return
       const why = `cannot create the router: ${message}`
-      if (why !== this.failure) this.#deps.log.error("cannot create the router of a route", { why: message })
-      this.#failure = { why, at: this.#deps.clock.monotonic() }
+      if (why !== this.failure) this.deps.log.error("cannot create the router of a route", { why: message })
+      this.#failure = { why, at: this.deps.clock.monotonic() }
       // Another endpoint has got the router's former address in the meantime, so the next attempt asks for any address.
       if (!winner && ["address_taken", "mac_taken"].includes(code)) this.#former = null
     }
   }
 
   async #attach({ ns, networkId, relay }: RouteGroup, former: EndpointRecord | null): Promise<void> {
-    const { clusterState, nodeId, kernel, daemonNamespaces } = this.#deps
-    const { allocator } = this.#deps.endpoints
+    const { clusterState, nodeId, kernel, daemonNamespaces } = this.deps
+    const { allocator } = this.deps.endpoints
     const network = clusterState.get("networks", networkId)
     const spec: EndpointSpec = {
       networkId,

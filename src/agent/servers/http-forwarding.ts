@@ -140,14 +140,12 @@ export type AnswerForwardedRequest = (
  * the access with which it requested them.
  */
 export class ForwardedRequestHandler {
-  readonly #answer: AnswerForwardedRequest
-  readonly #tenantsOf: (nodeId: string) => ForwardingNode["tenants"]
   readonly #open = new Map<string, { reader: PieceReader; publisher: Publisher; checkAccess(): void }>()
 
-  constructor(answer: AnswerForwardedRequest, tenantsOf: (nodeId: string) => ForwardingNode["tenants"]) {
-    this.#answer = answer
-    this.#tenantsOf = tenantsOf
-  }
+  constructor(
+    private readonly answer: AnswerForwardedRequest,
+    private readonly tenantsOf: (nodeId: string) => ForwardingNode["tenants"],
+  ) {}
 
   /** The number of responses that are not yet read to the end. */
   get size(): number {
@@ -163,7 +161,7 @@ export class ForwardedRequestHandler {
       void this.#open.get(key)?.reader.cancel()
       this.#open.delete(key)
     })
-    const tenants = () => this.#tenantsOf(peer?.nodeId ?? "")
+    const tenants = () => this.tenantsOf(peer?.nodeId ?? "")
     const caller = { client: peer?.name ?? "", tenants: tenants(), signal: stop.signal }
     // The node's access is checked again before each piece is sent: a blocking query is answered minutes after it was
     // authorised, and a long response is read at the caller's pace.
@@ -171,7 +169,7 @@ export class ForwardedRequestHandler {
       if (!Bun.deepEquals(tenants(), caller.tenants)) throw accessChanged(caller.client)
     }
     const send = async () => {
-      const { status, headers, body } = await this.#answer(question, caller)
+      const { status, headers, body } = await this.answer(question, caller)
       const reader = body instanceof Uint8Array ? null : new PieceReader(body)
       const piece = reader ? await reader.next() : { body: body as Uint8Array, more: false }
       if (stop.signal.aborted) return void reader?.cancel()

@@ -26,7 +26,6 @@ export interface RotationFollowerOptions extends Pick<AgentContext, "dataDir" | 
 }
 
 export class RotationFollower implements Component {
-  readonly #deps: RotationFollowerOptions
   readonly #job: Job
   /** The recovery epoch in which the cluster confirmed this node's key; null while the cluster may lack the key. */
   #reportedEpoch: number | null = null
@@ -35,10 +34,9 @@ export class RotationFollower implements Component {
   #areCredentialsUnused = false
   #failure: OvlError | null = null
 
-  constructor(options: RotationFollowerOptions) {
-    this.#deps = options
+  constructor(private readonly deps: RotationFollowerOptions) {
     this.#job = new Job(() => this.#follow().catch((error) => this.#failed(asOvlError(error))), {
-      retry: { clock: options.clock, ms: RETRY_MS },
+      retry: { clock: deps.clock, ms: RETRY_MS },
     })
   }
 
@@ -50,14 +48,14 @@ export class RotationFollower implements Component {
     // Report the key again after a snapshot too, because a restored cluster may be older than the last report.
     if (snapshot || changes.some(({ type }) => type === "rotation")) this.#reportedEpoch = null
     const mayBeDue = snapshot || changes.some(({ type }) => type === "rotation" || type === "node")
-    if (mayBeDue && this.#reportedEpoch !== this.#deps.identity.recoveryEpoch) this.#job.request()
+    if (mayBeDue && this.#reportedEpoch !== this.deps.identity.recoveryEpoch) this.#job.request()
   }
 
   problems(): Problem[] {
-    const rotation = this.#deps.clusterState.records("rotations").get(ROTATION_ID)
+    const rotation = this.deps.clusterState.records("rotations").get(ROTATION_ID)
     const failure = this.#failure
     if (failure?.code === "node_key_differs") return [problemFromError(failure, "warning")]
-    if (!rotation && !this.#deps.identity.rotation) return []
+    if (!rotation && !this.deps.identity.rotation) return []
     const why = failure ? `; this node cannot continue: ${failure.message}` : ""
     return [
       newProblem("rotation_unfinished", {
@@ -72,7 +70,7 @@ export class RotationFollower implements Component {
   }
 
   async #follow(): Promise<JobResult> {
-    const { identity, cluster, clusterState } = this.#deps
+    const { identity, cluster, clusterState } = this.deps
     if (clusterState.nodes.size === 0) return "done"
     for (;;) {
       // An earlier attempt may have left a new key unsaved.
@@ -94,18 +92,18 @@ export class RotationFollower implements Component {
   }
 
   #oldAuthority(): string {
-    const { rotation, caPem } = this.#deps.identity
+    const { rotation, caPem } = this.deps.identity
     return fingerprint(rotation?.oldCaPem ?? caPem)
   }
 
   /** Carries out a step of the rotation. Each step includes the earlier steps, so it can be repeated after a crash. */
   async #carryOut({ step, to, serverKeys }: RotationRecord): Promise<void> {
-    const { identity, cluster } = this.#deps
+    const { identity, cluster } = this.deps
     // This node has already finished the rotation, but a recovery has made the cluster lose its end.
     if (!identity.rotation && fingerprint(identity.caPem) === to) return
     this.#change({ rotation: { oldCaPem: identity.caPem, ...identity.rotation, serverKeys } })
     await this.#useChanges()
-    this.#deps.recheckConnections()
+    this.deps.recheckConnections()
     if (step === "pin" || fingerprint(identity.caPem) === to) return
     const { next: saved, ...rotation } = identity.rotation!
     let next = saved
@@ -126,7 +124,7 @@ export class RotationFollower implements Component {
    * back in time may still name the old authority.
    */
   async #finish(authority: string): Promise<void> {
-    const { identity, log } = this.#deps
+    const { identity, log } = this.deps
     const { rotation, caPem } = identity
     if (rotation && fingerprint(caPem) === authority) {
       const replaced = rotation.oldCaPem === caPem ? [] : [rotation.oldCaPem]
@@ -140,17 +138,17 @@ export class RotationFollower implements Component {
     // Do not write `node.json` while the daemon stops, because the daemon may have removed the file.
     if (this.#job.isClosed) throw new Error("the daemon is stopping")
     this.#areCredentialsUnused =
-      changeIdentity(this.#deps.dataDir, this.#deps.identity, fields) || this.#areCredentialsUnused
+      changeIdentity(this.deps.dataDir, this.deps.identity, fields) || this.#areCredentialsUnused
   }
 
   async #useChanges(): Promise<void> {
     await dataDisk.commit()
-    if (this.#areCredentialsUnused) await this.#deps.useCredentials()
+    if (this.#areCredentialsUnused) await this.deps.useCredentials()
     this.#areCredentialsUnused = false
   }
 
   #failed(error: OvlError): JobResult {
-    const { clusterState, identity, log } = this.#deps
+    const { clusterState, identity, log } = this.deps
     if (error.code !== this.#failure?.code) {
       const level = error.kind === "unavailable" || error.kind === "forbidden" ? "debug" : "warn"
       log[level]("cannot report or renew this node's key, will retry", { code: error.code, why: error.message })

@@ -40,7 +40,6 @@ export interface ServerConnectorOptions {
 }
 
 export class ServerConnector {
-  readonly #options: ServerConnectorOptions
   #connection: PeerConnection | null = null
   #connecting: Promise<PeerConnection> | null = null
   #pausedUntil = 0
@@ -62,8 +61,7 @@ export class ServerConnector {
   #splitOffAt = Number.NEGATIVE_INFINITY
   #closed = false
 
-  constructor(options: ServerConnectorOptions) {
-    this.#options = options
+  constructor(private readonly options: ServerConnectorOptions) {
     if (options.isRenumbered) this.reconnect()
   }
 
@@ -75,7 +73,7 @@ export class ServerConnector {
   connection(): Promise<PeerConnection> {
     if (this.#connection) return Promise.resolve(this.#connection)
     if (this.#connecting) return this.#connecting
-    if (this.#closed || this.#options.clock.monotonic() < this.#pausedUntil)
+    if (this.#closed || this.options.clock.monotonic() < this.#pausedUntil)
       return Promise.reject(this.#refusal() ?? this.#noServer())
     this.#connecting = this.#connect().finally(() => {
       this.#connecting = null
@@ -85,7 +83,7 @@ export class ServerConnector {
 
   /** Call when the connected server has no leader or does not answer. Connects to another server, if there is one. */
   switchServer(connection: PeerConnection): void {
-    const { dialer, clock, log } = this.#options
+    const { dialer, clock, log } = this.options
     const { address, identity } = connection.remote
     const own = [address, ...dialer.directory.candidates(identity.nodeId)]
     const otherCandidates = this.#serversInOrder().flatMap((id) =>
@@ -116,7 +114,7 @@ export class ServerConnector {
    */
   tryAddresses(addresses: readonly string[]): void {
     const [first] = addresses
-    const { dialer } = this.#options
+    const { dialer } = this.options
     const present = this.#connection
     // While connected, ignore known addresses: a server that has not moved is no reason to give up the connection.
     const known = present ? [present.remote.address, ...dialer.directory.addresses()] : []
@@ -131,10 +129,10 @@ export class ServerConnector {
           if ((await this.#isSplitOff(found)) || this.#closed) found.close()
           else this.#use(found, present)
         },
-        (error) => this.#options.log.debug("no server at the candidate address", { why: asOvlError(error).message }),
+        (error) => this.options.log.debug("no server at the candidate address", { why: asOvlError(error).message }),
       )
       .finally(() => {
-        this.#options.clock.after(RETRY_PAUSE_MS, () => this.#candidates.delete(first))
+        this.options.clock.after(RETRY_PAUSE_MS, () => this.#candidates.delete(first))
       })
   }
 
@@ -147,12 +145,12 @@ export class ServerConnector {
     this.#connection = null
     this.#pausedUntil = 0
     this.#searchAfter = 0
-    this.#options.dialer.directory.preferAdvertised()
+    this.options.dialer.directory.preferAdvertised()
     connection?.close()
   }
 
   problems(): Problem[] {
-    if (this.#options.clock.monotonic() - this.#splitOffAt >= SPLIT_SHOWN_MS) return []
+    if (this.options.clock.monotonic() - this.#splitOffAt >= SPLIT_SHOWN_MS) return []
     const message = `the server at ${this.#splitOff} was recovered or restored, while this node's servers still have a leader`
     const hint = "let the servers of both sides reach each other, and see `ovl status` there; or stop that server"
     return [newProblem("cluster_split", { message, hint, level: "warning" })]
@@ -172,33 +170,33 @@ export class ServerConnector {
     const info = await callServer(present, "info", null, LEADER_QUESTION_MS).catch(() => null)
     if (!info?.leader) return false
     if (this.#splitOff !== remote.address)
-      this.#options.log.warn("a recovered or restored server is ignored: the cluster has a leader", {
+      this.options.log.warn("a recovered or restored server is ignored: the cluster has a leader", {
         address: remote.address,
       })
     this.#splitOff = remote.address
-    this.#splitOffAt = this.#options.clock.monotonic()
+    this.#splitOffAt = this.options.clock.monotonic()
     return true
   }
 
   async #connect(): Promise<PeerConnection> {
     try {
-      return this.#use(await this.#options.dialer.toAny([...this.#addresses(), ...this.#searched()]))
+      return this.#use(await this.options.dialer.toAny([...this.#addresses(), ...this.#searched()]))
     } catch (error) {
       // Use a connection that was opened meanwhile to a moved server that announced itself.
       if (this.#connection && !this.#closed) return this.#connection
       if (!this.#closed) this.#lastError = asOvlError(error)
-      this.#pausedUntil = this.#options.clock.monotonic() + RETRY_PAUSE_MS
+      this.#pausedUntil = this.options.clock.monotonic() + RETRY_PAUSE_MS
       throw this.#refusal() ?? this.#noServer()
     }
   }
 
   #addresses(): string[] {
-    const { dialer, start } = this.#options
+    const { dialer, start } = this.options
     return dialer.directory.addresses(this.#serversInOrder(), start).slice(0, ADDRESSES_PER_ROUND_MAX)
   }
 
   #searched(): string[] {
-    const { dialer, clock } = this.#options
+    const { dialer, clock } = this.options
     if (this.#searchAfter === null || this.#lastError === null || clock.monotonic() < this.#searchAfter) return []
     this.#searchAfter = clock.monotonic() + SEARCH_PAUSE_MS
     return dialer.directory.nextClientAddresses()
@@ -208,7 +206,7 @@ export class ServerConnector {
    * Orders the servers from this client's start index, with the last working server first and the abandoned one last.
    */
   #serversInOrder(): string[] {
-    const { dialer, start } = this.#options
+    const { dialer, start } = this.options
     const own = rotated(dialer.directory.ids(), start)
     // The second choice also differs between clients, so that those of a lost server do not all move to the same
     // server.
@@ -241,8 +239,8 @@ export class ServerConnector {
     this.#splitOffAt = Number.NEGATIVE_INFINITY
     if (nodeId === this.#avoided) this.#avoided = null
     this.#lastError = null
-    this.#options.log.info("connected to a server", { address })
-    if (cluster.recoveryEpoch > this.#options.dialer.cluster.recoveryEpoch) this.#options.onEpoch(cluster.recoveryEpoch)
+    this.options.log.info("connected to a server", { address })
+    if (cluster.recoveryEpoch > this.options.dialer.cluster.recoveryEpoch) this.options.onEpoch(cluster.recoveryEpoch)
     connection.onClose((error) => {
       if (this.#connection === connection) this.#connection = null
       if (error) this.#lastError = error

@@ -42,7 +42,6 @@ export interface ServerDirectoryOptions {
 }
 
 export class ServerDirectory {
-  readonly #options: ServerDirectoryOptions
   readonly #servers = new Map<string, KnownServer>()
   /** Addresses and names given to `join`, at this start or an earlier one. */
   readonly joinAddresses: readonly string[]
@@ -50,9 +49,8 @@ export class ServerDirectory {
   #nodes: () => Iterable<NodeRecord> = () => []
   #nextClient = 0
 
-  constructor(options: ServerDirectoryOptions) {
+  constructor(private readonly options: ServerDirectoryOptions) {
     const { identity, given, log } = options
-    this.#options = options
     this.#removed = identity.removedServers ?? []
     for (const { id, name, addresses, working } of identity.knownServers ?? [])
       this.#servers.set(id, { name, recorded: addresses, working, told: new Map() })
@@ -109,7 +107,7 @@ export class ServerDirectory {
   addresses(ids = this.ids(), start = 0): string[] {
     const lists = ids.map((id) => this.candidates(id))
     const ranked = Array.from({ length: CANDIDATES_MAX }, (_, rank) => lists.flatMap((list) => list[rank] ?? []))
-    const servers = rotated(this.#options.identity.servers, start)
+    const servers = rotated(this.options.identity.servers, start)
     const [best = [], ...others] = ranked
     return [
       ...new Set([...best, ...(this.hasRecords ? [] : servers), ...this.joinAddresses, ...others.flat(), ...servers]),
@@ -138,7 +136,7 @@ export class ServerDirectory {
     const records = servers.filter(({ peerAddress }) => peerAddress !== null).slice(0, SERVERS_MAX)
     this.#nodes = nodes
     if (records.length === 0) return
-    if (this.#options.identity.role === "client") this.#noteRemoved(servers)
+    if (this.options.identity.role === "client") this.#noteRemoved(servers)
     for (const id of this.#servers.keys()) if (!records.some((record) => record.id === id)) this.#servers.delete(id)
     for (const record of records) {
       const server = this.#servers.get(record.id) ?? unknownServer()
@@ -172,13 +170,13 @@ export class ServerDirectory {
    */
   preferAdvertised(): void {
     for (const server of this.#servers.values()) {
-      if (server.working) server.told.set(this.#options.identity.nodeId, [server.working])
+      if (server.working) server.told.set(this.options.identity.nodeId, [server.working])
       server.working = null
     }
   }
 
   isAdvertised(address: string): boolean {
-    return this.#options.identity.servers.includes(address)
+    return this.options.identity.servers.includes(address)
   }
 
   /** Sets `servers` of the identity, the only addresses that referrals use. */
@@ -187,7 +185,7 @@ export class ServerDirectory {
   }
 
   #noteRemoved(servers: readonly NodeRecord[]): void {
-    const { recoveryEpoch } = this.#options.identity
+    const { recoveryEpoch } = this.options.identity
     const isGone = ({ id }: { id: string }) => !servers.some((server) => server.id === id)
     const known = this.ids().map((id) => ({ id, recoveryEpoch }))
     this.#removed = [...this.#removed, ...known].filter(isGone).slice(-REMOVED_SERVERS_MAX)
@@ -199,8 +197,8 @@ export class ServerDirectory {
     return this.#servers.get(nodeId)
   }
 
-  #save(servers = this.#options.identity.servers): void {
-    const { identity, dataDir, log } = this.#options
+  #save(servers = this.options.identity.servers): void {
+    const { identity, dataDir, log } = this.options
     const knownServers = [...this.#servers].map(([id, { name, recorded, working }]) => ({
       id,
       name,

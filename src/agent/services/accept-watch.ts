@@ -25,16 +25,13 @@ export interface AcceptWatchOptions {
 }
 
 export class AcceptWatch {
-  readonly #deps: AcceptWatchOptions
   #queue = { waiting: 0, isFull: false }
   #readAt = Number.NEGATIVE_INFINITY
   /** The connections at the head of the queue, and when they were last seen there. */
   #head: { ids: string[]; seenAt: number } | null = null
   #isStalled = false
 
-  constructor(options: AcceptWatchOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: AcceptWatchOptions) {}
 
   /** Runs the TCP check `connect`, and returns its corrected result. Null means that the last result stands. */
   async check(connect: () => Promise<Verdict | null>): Promise<Verdict | null> {
@@ -51,7 +48,7 @@ export class AcceptWatch {
     this.#readIfDue()
     const result = await connect()
     if (this.#isStalled) {
-      const output = `tcp port ${this.#deps.listener.port}: its program accepts no connections`
+      const output = `tcp port ${this.deps.listener.port}: its program accepts no connections`
       return { isPassing: false, output, isStalled: true }
     }
     if (result === null || result.isPassing) return result
@@ -60,7 +57,7 @@ export class AcceptWatch {
   }
 
   #readIfDue(): void {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     if (now - this.#readAt < (this.#queue.waiting === 0 ? EMPTY_PAUSE_MS : WAITING_PAUSE_MS)) return
     const before = this.#queue.waiting
     this.#readAt = now
@@ -82,12 +79,12 @@ export class AcceptWatch {
   }
 
   #readQueue(): { waiting: number; isFull: boolean } {
-    const { ns, addresses, port } = this.#deps.listener
-    return tryUnlessShort({ waiting: 0, isFull: false }, () => this.#deps.diagnostics.acceptQueue(ns, addresses, port))
+    const { ns, addresses, port } = this.deps.listener
+    return tryUnlessShort({ waiting: 0, isFull: false }, () => this.deps.diagnostics.acceptQueue(ns, addresses, port))
   }
 
   #readHead(): void {
-    const { clock, diagnostics, listener } = this.#deps
+    const { clock, diagnostics, listener } = this.deps
     const waiting = tryUnlessShort([], () => diagnostics.unaccepted(listener.ns, listener.port))
     const present = new Set(waiting.map(({ id }) => id))
     this.#isStalled = this.#head?.ids.every((id) => present.has(id)) ?? false

@@ -3,7 +3,6 @@ import type { Verdict } from "../../model/services/findings.ts"
 import type { MemberProbeResult } from "./member-probe.ts"
 
 export class CheckHistory {
-  readonly #failuresMax: number
   #verdict: Verdict | undefined
   /** The number of probes in a row that were worse than `#verdict`. */
   #failures = 0
@@ -11,8 +10,10 @@ export class CheckHistory {
   #hasFailed: boolean
 
   /** `known` is the member's health before this check began, as after a restart of the daemon. */
-  constructor(failuresMax: number, known?: Verdict) {
-    this.#failuresMax = failuresMax
+  constructor(
+    private readonly failuresMax: number,
+    known?: Verdict,
+  ) {
     this.#verdict = known
     this.#hasFailed = known !== undefined && !known.isPassing && !known.isStalled
   }
@@ -22,7 +23,7 @@ export class CheckHistory {
     const before = this.#verdict
     if (!result.awaited) this.#hasFailed = !result.isPassing && !result.isStalled
     const isWorse = !result.isPassing || (result.failsIn !== undefined && result.failsIn !== before?.failsIn)
-    if (before?.isPassing && isWorse && ++this.#failures < this.#failuresMax) return before
+    if (before?.isPassing && isWorse && ++this.#failures < this.failuresMax) return before
     this.#failures = 0
     this.#verdict = result.awaited ? this.#afterTimeout(result) : result
     return this.#verdict

@@ -34,7 +34,6 @@ interface PassingList {
 const PATHS_PER_NODE_MAX = 2
 
 export class HealthAnswers {
-  readonly #deps: HealthAnswersOptions
   /**
    * The cached lists of passing members, keyed by the array that `passing` returned and then by the tenants of the
    * asking node and the blocked families.
@@ -43,9 +42,7 @@ export class HealthAnswers {
   /** The latest request on each path, by the id of the asking node. */
   readonly #requests = new Map<string, { request: HealthPacket; source: string }[]>()
 
-  constructor(options: HealthAnswersOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: HealthAnswersOptions) {}
 
   /**
    * Sends the list of passing members, or only its version if the asking node has it. If the list is not ready or too
@@ -66,14 +63,14 @@ export class HealthAnswers {
   announce(): void {
     this.#forgetFormerNodes()
     for (const [id, requests] of this.#requests) {
-      const asker = this.#deps.clusterState.nodes.get(id)!
+      const asker = this.deps.clusterState.nodes.get(id)!
       for (const { request, source } of [...requests, ...requests])
         this.#send({ ...request, version: 0 }, asker, source)
     }
   }
 
   #forgetFormerNodes(): void {
-    const { nodes } = this.#deps.clusterState
+    const { nodes } = this.deps.clusterState
     for (const id of this.#requests.keys()) if (nodes.get(id)?.state !== "member") this.#requests.delete(id)
   }
 
@@ -81,17 +78,17 @@ export class HealthAnswers {
     const list = this.#listFor(asker)
     if (!list || list.parts.length > PARTS_MAX) return
     const { version, parts } = list
-    const head = { kind: "healthAnswer", from: this.#deps.nodeId, to: asker.id, round, version } as const
-    if (known === version) return this.#deps.send(source, encodeHealth({ ...head, part: 0, parts: 0, entries: [] }))
+    const head = { kind: "healthAnswer", from: this.deps.nodeId, to: asker.id, round, version } as const
+    if (known === version) return this.deps.send(source, encodeHealth({ ...head, part: 0, parts: 0, entries: [] }))
     for (const [part, entries] of parts.entries())
-      this.#deps.send(source, encodeHealth({ ...head, part, parts: parts.length, entries }))
+      this.deps.send(source, encodeHealth({ ...head, part, parts: parts.length, entries }))
   }
 
   #listFor(asker: NodeRecord): PassingList | null {
-    const { clusterState, memberChecks } = this.#deps
+    const { clusterState, memberChecks } = this.deps
     const passing = memberChecks.passing()
     if (!passing) return null
-    const blocked = this.#deps.blockedFamilies()
+    const blocked = this.deps.blockedFamilies()
     const key = `${asker.tenants?.join() ?? "*"} ${blocked.join()}`
     return this.#lists.getOrInsert(passing, new Map()).getOrInsertComputed(key, () => {
       const entries = passing

@@ -31,16 +31,14 @@ export interface LabelRulesOptions extends Pick<AgentContext, "nodeId" | "cluste
 }
 
 export class LabelRules {
-  readonly #deps: LabelRulesOptions
   readonly #passes: Job
   #failures: Problem[] = []
   /** The endpoints whose missing rules the cluster has refused at the last attempt. */
   readonly #refused = new WeakSet<EndpointRecord>()
   #isSynced = false
 
-  constructor(options: LabelRulesOptions) {
-    this.#deps = options
-    this.#passes = new Job(() => this.#pass(), { retry: { clock: options.clock, ms: PASS_RETRY_MS } })
+  constructor(private readonly deps: LabelRulesOptions) {
+    this.#passes = new Job(() => this.#pass(), { retry: { clock: deps.clock, ms: PASS_RETRY_MS } })
   }
 
   clusterStateSynced(): void {
@@ -50,7 +48,7 @@ export class LabelRules {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const mayNeedRule = ({ type, value }: Change) => {
-      if (type === "endpoint") return value?.nodeId === this.#deps.nodeId && hasRuleLabels(value.labels)
+      if (type === "endpoint") return value?.nodeId === this.deps.nodeId && hasRuleLabels(value.labels)
       return type === "network" ? value?.labelRules : type === "rule" && value === null
     }
     if (this.#isSynced && (snapshot || changes.some(mayNeedRule))) this.#passes.request(PASS_DELAY_MS)
@@ -74,7 +72,7 @@ export class LabelRules {
       this.#lacksRule(each)
         ? notApplied(each, { message: "no server answers", hint: "ovl adds the rules when one does" })
         : []
-    const failures = this.#deps.contact.isLost ? labelled.flatMap(waiting) : await this.#addMissing(labelled)
+    const failures = this.deps.contact.isLost ? labelled.flatMap(waiting) : await this.#addMissing(labelled)
     return [...failures, ...this.#problemsOf(labelled)]
   }
 
@@ -83,13 +81,13 @@ export class LabelRules {
   }
 
   #labelled(): EndpointRecord[] {
-    return this.#deps.clusterState.endpointsOfNode(this.#deps.nodeId).filter(({ labels }) => hasRuleLabels(labels))
+    return this.deps.clusterState.endpointsOfNode(this.deps.nodeId).filter(({ labels }) => hasRuleLabels(labels))
   }
 
   /** Reports a workload's invalid labels, and its networks that ignore labels. */
   #problemsOf(endpoints: readonly EndpointRecord[]): Problem[] {
     const first = endpoints[0]!
-    const networks = endpoints.flatMap(({ networkId }) => this.#deps.clusterState.networks.get(networkId) ?? [])
+    const networks = endpoints.flatMap(({ networkId }) => this.deps.clusterState.networks.get(networkId) ?? [])
     // An open network needs no rule, so it is named only if the labels count on no other network.
     const countsNowhere = networks.every(({ labelRules }) => !labelRules)
     const ignoring = networks.filter(
@@ -106,7 +104,7 @@ export class LabelRules {
 
   /** Finds the targets that look like a domain name, and that are the name of nothing on the workload's networks. */
   #withoutDnsPrefix(endpoints: readonly EndpointRecord[]): Pick<OvlError, "message" | "hint">[] {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     return rulesOfLabels(endpoints[0]!.labels).rules.flatMap(({ to }) => {
       if (!to.includes(".") || !isNameSelector(to)) return []
       const isKnown = ({ networkId }: EndpointRecord) =>
@@ -126,12 +124,12 @@ export class LabelRules {
   }
 
   #lacksRule(endpoint: EndpointRecord): boolean {
-    return missingRules(this.#deps.clusterState, endpoint).length > 0
+    return missingRules(this.deps.clusterState, endpoint).length > 0
   }
 
   /** Adds the rules that the endpoints lack, and resolves with the failures. */
   async #addMissing(endpoints: readonly EndpointRecord[]): Promise<Problem[]> {
-    const { clusterState, cluster, replica } = this.#deps
+    const { clusterState, cluster, replica } = this.deps
     const failures: Problem[] = []
     for (const endpoint of endpoints) {
       // The call for an earlier replica may have added this endpoint's rules.

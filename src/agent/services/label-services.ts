@@ -44,7 +44,6 @@ export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "clu
 }
 
 export class LabelServices {
-  readonly #deps: LabelServicesOptions
   readonly #passes: Job
   readonly #access: LabelAccess
   /** This node's endpoints with labels of a service, at the last pass. */
@@ -58,10 +57,9 @@ export class LabelServices {
   #refused = new Set<string>()
   #isSynced = false
 
-  constructor(options: LabelServicesOptions) {
-    this.#deps = options
-    this.#access = new LabelAccess(options)
-    this.#passes = new Job(() => this.#pass(), { retry: { clock: options.clock, ms: PASS_RETRY_MS } })
+  constructor(private readonly deps: LabelServicesOptions) {
+    this.#access = new LabelAccess(deps)
+    this.#passes = new Job(() => this.#pass(), { retry: { clock: deps.clock, ms: PASS_RETRY_MS } })
   }
 
   clusterStateSynced(): void {
@@ -71,14 +69,14 @@ export class LabelServices {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const isNew = ({ type, value }: Change) =>
-      type === "endpoint" && value?.nodeId === this.#deps.nodeId && hasServiceLabels(value.labels)
+      type === "endpoint" && value?.nodeId === this.deps.nodeId && hasServiceLabels(value.labels)
     const mayMatter = ({ type }: Change) => this.#labelled.length > 0 && type !== "member"
     if (snapshot || changes.some((each) => mayMatter(each) || isNew(each))) this.#schedule()
   }
 
   /** Returns true if the service that the endpoint's labels name is missing, and has not been refused. */
   isAwaited({ networkId, labels }: EndpointRecord): boolean {
-    const { clusterState, nodeId, clock } = this.#deps
+    const { clusterState, nodeId, clock } = this.deps
     const name = labels?.[MEMBERSHIP_LABEL]
     if (name === undefined || clusterState.serviceNamed(networkId, name)) return false
     const member = definingMember(clusterState, networkId, name)
@@ -109,14 +107,14 @@ export class LabelServices {
   }
 
   async #pass(): Promise<JobResult> {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     this.#labelled = clusterState.endpointsOfNode(nodeId).filter(({ labels }) => hasServiceLabels(labels))
     for (const id of this.#forbidden.keys()) if (!clusterState.endpoints.has(id)) this.#forbidden.delete(id)
     const failures: Problem[] = []
     const refused = new Set<string>()
     let result: JobResult = "done"
     for (const [at, { networkId, labels }] of oneForEachService(this.#labelled).entries()) {
-      if ((at + 1) % SERVICES_PER_TURN_MAX === 0) await sleep(this.#deps.clock, 0)
+      if ((at + 1) % SERVICES_PER_TURN_MAX === 0) await sleep(this.deps.clock, 0)
       const name = labels![MEMBERSHIP_LABEL]
       const member = name === undefined ? undefined : definingMember(clusterState, networkId, name)
       if (member?.nodeId !== nodeId || this.#passes.isClosed) continue
@@ -131,7 +129,7 @@ export class LabelServices {
   }
 
   async #apply(name: string, member: EndpointRecord): Promise<undefined> {
-    const { clusterState, nodeId, cluster, replica } = this.#deps
+    const { clusterState, nodeId, cluster, replica } = this.deps
     const { networkId } = member
     const service = clusterState.serviceNamed(networkId, name)
     if (service && !service.fromLabels)

@@ -103,7 +103,6 @@ export interface Withdrawal extends HealthChange {
 }
 
 export class MemberChecks {
-  readonly #deps: MemberChecksOptions
   readonly #unserved: UnservedPorts
   /** The service members on this node, by `memberId`. */
   readonly #members = new Map<string, LocalMember>()
@@ -120,10 +119,9 @@ export class MemberChecks {
   /** Whether this node is cut off from the servers: true until a server has answered, and after a failed report. */
   #isCutOff = true
 
-  constructor(options: MemberChecksOptions) {
-    this.#deps = options
-    this.#unserved = new UnservedPorts(options)
-    this.#timer = new Timer(options.clock, () => void this.#report())
+  constructor(private readonly deps: MemberChecksOptions) {
+    this.#unserved = new UnservedPorts(deps)
+    this.#timer = new Timer(deps.clock, () => void this.#report())
   }
 
   /** Starts to report results. Earlier results, based on the cluster state from disk, may reflect outdated settings. */
@@ -141,7 +139,7 @@ export class MemberChecks {
   applyBatch({ changes }: ChangeBatch, source?: BatchSource): void {
     if (!this.#isStarted && source !== "disk") return
     if (!this.#isStarted) this.#followAll()
-    for (const change of this.#deps.serviceTracker.changes) this.#follow(change)
+    for (const change of this.deps.serviceTracker.changes) this.#follow(change)
     for (const { type, id } of changes) if (type === "member") this.#compare(id)
   }
 
@@ -206,9 +204,9 @@ export class MemberChecks {
 
   async #reportNow(members: readonly LocalMember[]): Promise<number> {
     const reports = members.filter(({ result }) => result !== null).map((each) => this.#reportOf(each))
-    let { revision } = this.#deps.clusterState
+    let { revision } = this.deps.clusterState
     while (reports.length > 0)
-      revision = (await this.#deps.cluster.reportChecks(reports.splice(0, ENDPOINTS_PER_CALL_MAX))).revision
+      revision = (await this.deps.cluster.reportChecks(reports.splice(0, ENDPOINTS_PER_CALL_MAX))).revision
     return revision
   }
 
@@ -217,7 +215,7 @@ export class MemberChecks {
     const isExplained = (result: Verdict) => isWithdrawn(result) || result.output === WORKLOAD_PAUSED
     const stalled = this.#members.values().filter(({ result }) => result?.isStalled && !isExplained(result))
     return Array.from(stalled.take(PROBLEMS_MAX), ({ service, endpoint, result }) => {
-      const { clusterState } = this.#deps
+      const { clusterState } = this.deps
       const network = clusterState.nameOf("networks", service.networkId)
       const problem: Problem = newProblem("service_member_stalled", {
         message: `member ${endpoint.name} of service ${service.name} on ${network} is slow, stopped or hangs: ${result!.output}`,
@@ -233,7 +231,7 @@ export class MemberChecks {
 
   #followAll(): void {
     this.#isStarted = true
-    for (const tracked of this.#deps.serviceTracker.services.values())
+    for (const tracked of this.deps.serviceTracker.services.values())
       for (const [id, selected] of this.#ownOf(tracked)) this.#update(id, selected)
   }
 
@@ -246,7 +244,7 @@ export class MemberChecks {
     }
     for (const { endpoint } of before ? [...before.members, ...before.standbys] : []) {
       const id = memberId(before!.service.id, endpoint.id)
-      if (endpoint.nodeId !== this.#deps.nodeId || own.has(id)) continue
+      if (endpoint.nodeId !== this.deps.nodeId || own.has(id)) continue
       for (const unwatch of this.#members.get(id)?.unwatch ?? []) unwatch()
       this.#members.delete(id)
       this.#passing = null
@@ -258,10 +256,10 @@ export class MemberChecks {
     const own = new Map<string, Selected>()
     if (!tracked) return own
     const { service, members, standbys } = tracked
-    const requested = selectorOf(this.#deps.clusterState, service)
+    const requested = selectorOf(this.deps.clusterState, service)
     const add = (endpoint: EndpointRecord, isInForce: boolean) => {
-      const isRequested = endpoint.nodeId === this.#deps.nodeId && selects(requested, endpoint)
-      if (endpoint.nodeId === this.#deps.nodeId && (isInForce || isRequested))
+      const isRequested = endpoint.nodeId === this.deps.nodeId && selects(requested, endpoint)
+      if (endpoint.nodeId === this.deps.nodeId && (isInForce || isRequested))
         own.set(memberId(service.id, endpoint.id), { service, endpoint, isInForce, isRequested })
     }
     for (const { endpoint } of members) add(endpoint, true)
@@ -291,7 +289,7 @@ export class MemberChecks {
       this.#compare(id)
       if (isSameVerdict(last ?? undefined, result)) return
       this.#passing = null
-      this.#deps.onFinding(service.id)
+      this.deps.onFinding(service.id)
     })
     if (service.previous && isRequested)
       this.#watch(member, service, (result) => {
@@ -304,7 +302,7 @@ export class MemberChecks {
 
   #watch(member: LocalMember, settings: MemberSettings, listener: (result: Verdict) => void) {
     const { service, endpoint, unwatch } = member
-    const { clusterState, checker, isAttaching, hasNamespace, whyPaused } = this.#deps
+    const { clusterState, checker, isAttaching, hasNamespace, whyPaused } = this.deps
     const cause = this.#withdrawn.get(endpoint.id)
     if (cause && !cause.isLastResort) return listener({ isPassing: false, output: cause.output })
     const onResult = (result: Verdict) => {
@@ -338,14 +336,14 @@ export class MemberChecks {
 
   /** Returns the result of the member's last stored check, unless its namespace has ended since. */
   #knownVerdict(service: ServiceRecord, endpoint: EndpointRecord): Verdict | undefined {
-    const { result } = this.#deps.clusterState.records("members").get(memberId(service.id, endpoint.id)) ?? {}
-    if (!result || result.netnsId !== endpoint.netnsId || !this.#deps.hasNamespace(endpoint)) return undefined
+    const { result } = this.deps.clusterState.records("members").get(memberId(service.id, endpoint.id)) ?? {}
+    if (!result || result.netnsId !== endpoint.netnsId || !this.deps.hasNamespace(endpoint)) return undefined
     return storedVerdict({ ...result, unserved: undefined, isInherited: result.isPassing || undefined })
   }
 
   /** Returns the member's probe. An HTTP check needs no look at the accept queue, because the program must answer it. */
   #probeOf({ netns }: EndpointRecord, targets: readonly ProbeTarget[]): Check["probe"] {
-    const { probe, clock, diagnostics } = this.#deps
+    const { probe, clock, diagnostics } = this.deps
     const { port, path } = targets[0]!
     if (path !== undefined) return (signal) => probeAll(probe, targets, signal)
     const listener = { ns: netns || HOST_NAMESPACE, addresses: targets.map(({ address }) => address), port }
@@ -366,7 +364,7 @@ export class MemberChecks {
   #isUnreported(id: string): boolean {
     const member = this.#members.get(id)
     if (!member?.result) return false
-    const stored = this.#deps.clusterState.records("members").get(id)?.result
+    const stored = this.deps.clusterState.records("members").get(id)?.result
     const { result } = this.#reportOf(member)
     if (!stored || !isSameVerdict(stored, result) || stored.netnsId !== result.netnsId) return true
     if (stored.next?.change !== result.next?.change || !isSameVerdict(stored.next, result.next)) return true
@@ -376,7 +374,7 @@ export class MemberChecks {
 
   #reportOf({ service, endpoint, result, next }: LocalMember) {
     // A leader of the last release would drop `isInherited`, and the report would be repeated without end.
-    const isInherited = result!.isInherited && (isUpgraded(this.#deps.clusterState.nodes.values()) || undefined)
+    const isInherited = result!.isInherited && (isUpgraded(this.deps.clusterState.nodes.values()) || undefined)
     const stored: CheckResult = {
       ...storedVerdict({ ...result!, isInherited }),
       netnsId: endpoint.netnsId,
@@ -394,13 +392,13 @@ export class MemberChecks {
     if (ids.length === 0) return
     this.#isReporting = true
     try {
-      if (reports.length > 0) await this.#deps.cluster.reportChecks(reports)
+      if (reports.length > 0) await this.deps.cluster.reportChecks(reports)
       this.#isCutOff = false
       this.#timer.set(ids.length < ENDPOINTS_PER_CALL_MAX ? REPORT_PAUSE_MS : 0)
     } catch (error) {
-      this.#deps.log.debug("cannot report the health of members, will retry", { why: messageOf(error) })
+      this.deps.log.debug("cannot report the health of members, will retry", { why: messageOf(error) })
       for (const id of ids) this.#unreported.add(id)
-      if (!this.#isCutOff) for (const { service } of this.#members.values()) this.#deps.onFinding(service.id)
+      if (!this.#isCutOff) for (const { service } of this.#members.values()) this.deps.onFinding(service.id)
       this.#isCutOff = true
       this.#timer.set(REPORT_RETRY_MS)
     } finally {

@@ -30,8 +30,6 @@ const OUTDATED_MISSES = 3
 
 export class PeerState {
   path: PeerPath
-  /** A random id that is sent with each request. An answer must repeat it. */
-  readonly round: string
   /** The version of the host's list of passing members that `#passing` holds. */
   version = 0
   reach: Reach | undefined
@@ -59,9 +57,14 @@ export class PeerState {
    * `offset` spreads the probes of many paths over the turns. `wasSilent` starts the host as silent, as saved before a
    * restart.
    */
-  constructor(path: PeerPath, round: string, offset: number, wasSilent: boolean) {
+  constructor(
+    path: PeerPath,
+    /** A random id that is sent with each request. An answer must repeat it. */
+    readonly round: string,
+    offset: number,
+    wasSilent: boolean,
+  ) {
     this.path = path
-    this.round = round
     this.#silentTurns = (wasSilent ? SILENT_TURNS + ASK_TURNS : ASK_TURNS) - 1 - (offset % ASK_TURNS)
     if (wasSilent) this.reach = "nothing"
   }

@@ -50,7 +50,6 @@ export interface PeerWatchOptions
 }
 
 export class PeerWatch implements Component {
-  readonly #deps: PeerWatchOptions
   readonly #timer: Timer
   readonly #file: SilentHostsFile
   /** The state of each watched path, by `PeerPath.key`. */
@@ -76,10 +75,9 @@ export class PeerWatch implements Component {
   /** Whether the timer is skipping turns, because all hosts answer. */
   #isResting = false
 
-  constructor(options: PeerWatchOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#turn())
-    this.#file = options.openFile(() => [...this.#silentIds])
+  constructor(private readonly deps: PeerWatchOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#turn())
+    this.#file = deps.openFile(() => [...this.#silentIds])
     this.#silentIds = new Set(this.#file.load())
   }
 
@@ -97,11 +95,11 @@ export class PeerWatch implements Component {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const isIdle = this.#deps.serviceTracker.services.size + this.#peers.size + this.#silentIds.size === 0
+    const isIdle = this.deps.serviceTracker.services.size + this.#peers.size + this.#silentIds.size === 0
     if (isIdle || (!snapshot && changes.length === 0)) return
     this.#isOutdated = true
     if (!this.#isResting) return this.#timer.setUnlessPending(TURN_MS)
-    const restedMs = this.#deps.clock.monotonic() - this.#turnedAt
+    const restedMs = this.deps.clock.monotonic() - this.#turnedAt
     this.#endRest(Math.floor(restedMs / TURN_MS))
     this.#timer.set(TURN_MS - (restedMs % TURN_MS))
   }
@@ -109,13 +107,13 @@ export class PeerWatch implements Component {
   receive(answer: HealthPacket, source: string): void {
     const peer = this.#byRound.get(answer.round)
     if (peer?.path.vtep !== source) return
-    this.#following(peer, () => peer.daemonAnswered(answer, this.#deps.clusterState))
+    this.#following(peer, () => peer.daemonAnswered(answer, this.deps.clusterState))
     this.#restIfAllAnswer()
   }
 
   problems(): Problem[] {
     const silent = this.#peers.values().filter(({ isSilent }) => isSilent)
-    const names = [...new Set(silent.map(({ path }) => this.#deps.clusterState.nameOf("nodes", path.nodeId)))].sort()
+    const names = [...new Set(silent.map(({ path }) => this.deps.clusterState.nameOf("nodes", path.nodeId)))].sort()
     if (names.length === 0) return []
     const message = `hosts with members of services do not answer this node: ${listOf(names, NAMED_MAX)}`
     return [newProblem("service_host_silent", { message, hint: "ovl service ls", about: { nodes: names } })]
@@ -128,7 +126,7 @@ export class PeerWatch implements Component {
   }
 
   #turn(): void {
-    const { clusterState, hasServer, clock } = this.#deps
+    const { clusterState, hasServer, clock } = this.deps
     this.#endRest(ASK_TURNS)
     // `#updatePeers` reads all members, so it runs once for all changes of a second.
     if (++this.#turnsSinceUpdate >= ASK_TURNS || this.#peers.size === 0) this.#updatePeers()
@@ -149,7 +147,7 @@ export class PeerWatch implements Component {
     if (this.#isOutdated || this.#peers.size > ASKED_TOGETHER_MAX) return
     const turns = Math.min(...this.#peers.values().map((peer) => peer.turnsUntilAsked))
     this.#isResting = turns > 1
-    if (this.#isResting) this.#timer.set(aligned(this.#deps.clock, turns * TURN_MS, this.#turnedAt))
+    if (this.#isResting) this.#timer.set(aligned(this.deps.clock, turns * TURN_MS, this.#turnedAt))
   }
 
   #endRest(turns: number): void {
@@ -165,7 +163,7 @@ export class PeerWatch implements Component {
   }
 
   #updatePeers(): void {
-    const { nodeId, clusterState, serviceTracker, transits, canReceive, random } = this.#deps
+    const { nodeId, clusterState, serviceTracker, transits, canReceive, random } = this.deps
     const self = clusterState.nodes.get(nodeId)
     if (!this.#isOutdated || !self) return
     this.#isOutdated = false
@@ -190,7 +188,7 @@ export class PeerWatch implements Component {
     for (const peer of before.values())
       if (!this.#peers.has(peer.path.key)) for (const id of peer.verdicts.keys()) this.#verdicts.delete(id)
     const moved = [...placed.keys(), ...this.#byPlace.keys()].some((key) => placed.get(key) !== this.#byPlace.get(key))
-    if (moved || isFirst) for (const id of serviceTracker.services.keys()) this.#deps.onFinding(id)
+    if (moved || isFirst) for (const id of serviceTracker.services.keys()) this.deps.onFinding(id)
   }
 
   /** Runs `change`, and calls `onFinding` for the peer's services if its reachability or its verdicts have changed. */
@@ -208,14 +206,14 @@ export class PeerWatch implements Component {
       peer.blockedFamilies !== blockedFamilies ||
       isMoreOutdated
     )
-      for (const { service } of path.members) this.#deps.onFinding(service.id)
+      for (const { service } of path.members) this.deps.onFinding(service.id)
     return result
   }
 
   /** Returns false if a shortage of this host has kept the question from being asked, as `#askKernel` does. */
   #askDaemon({ path, round, version }: PeerState): boolean {
-    const ask = { from: this.#deps.nodeId, to: path.nodeId, round, version, part: 0, parts: 0, entries: [] }
-    return !isShortage(this.#deps.send(path.vtep, encodeHealth({ kind: "healthAsk", ...ask })))
+    const ask = { from: this.deps.nodeId, to: path.nodeId, round, version, part: 0, parts: 0, entries: [] }
+    return !isShortage(this.deps.send(path.vtep, encodeHealth({ kind: "healthAsk", ...ask })))
   }
 
   #askKernel(peer: PeerState): boolean {
@@ -224,14 +222,14 @@ export class PeerWatch implements Component {
       const family = familyOf(probe.destination.ip)
       const key = `${port} ${family}`
       const capture = this.#captures.getOrInsertComputed(key, () =>
-        this.#deps.capture({ port, words: resetWords(family) }, (payload) => this.#receiveReset(payload, family)),
+        this.deps.capture({ port, words: resetWords(family) }, (payload) => this.#receiveReset(payload, family)),
       )
       if (!capture.canReceive(vtep)) {
         capture.close()
         this.#captures.delete(key)
         return false
       }
-      if (isShortage(this.#deps.send(vtep, encodeKernelProbe(probe, token), port))) return false
+      if (isShortage(this.deps.send(vtep, encodeKernelProbe(probe, token), port))) return false
     }
     return true
   }

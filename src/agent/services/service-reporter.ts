@@ -32,20 +32,18 @@ interface Options extends Pick<AgentContext, "clusterState" | "serviceTracker" |
 }
 
 export class ServiceReporter implements Component {
-  readonly #deps: Options
   /** The queued events, each as a function that emits it. */
   readonly #waiting: (() => void)[] = []
   readonly #timer: Timer
 
-  constructor(options: Options) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#emitSome(EVENTS_PER_TURN_MAX))
+  constructor(private readonly deps: Options) {
+    this.#timer = new Timer(deps.clock, () => this.#emitSome(EVENTS_PER_TURN_MAX))
   }
 
   /** Emits the events for a batch of changes. The first batch of a stream is skipped: it repeats known facts. */
   applyBatch({ snapshot, opening }: ChangeBatch, source: BatchSource): void {
     if (snapshot || opening || source === "disk") return
-    for (const change of this.#deps.serviceTracker.changes) {
+    for (const change of this.deps.serviceTracker.changes) {
       if (change.isRepeated) continue
       this.#addService(change)
       this.#addMembers(change)
@@ -73,7 +71,7 @@ export class ServiceReporter implements Component {
     const fields = { ...this.#names(service), vip: service.vips[0]!, id: service.id }
     const message = `service ${service.name} at ${fields.vip} on ${fields.network} ${verb}`
     const tenant = this.#tenantOf(service)
-    this.#waiting.push(() => this.#deps.events.emit(`service_${verb}`, message, fields, tenant))
+    this.#waiting.push(() => this.deps.events.emit(`service_${verb}`, message, fields, tenant))
   }
 
   #addMembers({ before, after }: ServiceChange): void {
@@ -89,7 +87,7 @@ export class ServiceReporter implements Component {
       this.#waiting.push(() => {
         const why = health === "critical" ? `: ${output}` : ""
         const message = `member ${endpoint.name} of service ${names.service} is ${health}${why}`
-        this.#deps.events.emit(`member_${health}`, message, { ...names, member: endpoint.name, output }, tenant)
+        this.deps.events.emit(`member_${health}`, message, { ...names, member: endpoint.name, output }, tenant)
       })
     }
   }
@@ -126,7 +124,7 @@ export class ServiceReporter implements Component {
       .values()
       .filter(({ members }) => members.length === 0)
       .flatMap(({ service }) =>
-        impossibleSelectorWarning(this.#deps.clusterState, service).map((each) => ({
+        impossibleSelectorWarning(this.deps.clusterState, service).map((each) => ({
           ...each,
           tenant: this.#tenantOf(service),
         })),
@@ -153,7 +151,7 @@ export class ServiceReporter implements Component {
     const unavailable = this.#followed().filter(({ members }) => whyUnavailable(members))
     return unavailable.slice(0, PROBLEMS_MAX).map(({ service, members }, at) => {
       const { network } = this.#names(service)
-      const { clusterState } = this.#deps
+      const { clusterState } = this.deps
       const nodes = members
         .filter(({ isLost, isTried, endpoint }) => isLost || isTried || !clusterState.alive.has(endpoint.nodeId))
         .map(({ endpoint }) => clusterState.nameOf("nodes", endpoint.nodeId))
@@ -180,16 +178,16 @@ export class ServiceReporter implements Component {
   }
 
   #followed(): TrackedService[] {
-    const { serviceTracker, replica } = this.#deps
+    const { serviceTracker, replica } = this.deps
     return [...serviceTracker.services.values()].filter(({ service }) => replica.covers(service.networkId))
   }
 
   #tenantOf({ networkId }: ServiceRecord): string | undefined {
-    return this.#deps.clusterState.networks.get(networkId)?.tenant
+    return this.deps.clusterState.networks.get(networkId)?.tenant
   }
 
   #names({ name, networkId }: ServiceRecord) {
-    return { service: name, network: this.#deps.clusterState.nameOf("networks", networkId) }
+    return { service: name, network: this.deps.clusterState.nameOf("networks", networkId) }
   }
 }
 

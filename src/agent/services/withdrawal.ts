@@ -34,18 +34,15 @@ export interface MemberWithdrawalsOptions extends Pick<AgentContext, "nodeId" | 
 
 /** No method of this class rejects: a member must be stoppable whatever the cluster's state. */
 export class MemberWithdrawals {
-  readonly #deps: MemberWithdrawalsOptions
   /** The withdrawals with a time limit, by the id of the node or container. `cancel` stops the timer. */
   readonly #expiring = new Map<string, { end: () => void; cancel: () => void }>()
   #pausedContainers: ReadonlySet<string> = new Set()
 
-  constructor(options: MemberWithdrawalsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: MemberWithdrawalsOptions) {}
 
   /** Withdraws all members of this node, and waits a limited time for the other nodes to follow. */
   async withdrawNode(): Promise<void> {
-    const { nodeId, clusterState, memberChecks } = this.#deps
+    const { nodeId, clusterState, memberChecks } = this.deps
     if (!clusterState.nodes.values().some(({ id, state }) => id !== nodeId && state === "member")) return
     const withdrawal = memberChecks.withdraw(clusterState.endpointsOfNode(nodeId), { output: GOING_DOWN })
     this.#expireLater(nodeId, withdrawal)
@@ -57,9 +54,9 @@ export class MemberWithdrawals {
    * resulting function, which ends the withdrawal.
    */
   async withdrawWorkload(endpoints: readonly EndpointRecord[]): Promise<() => void> {
-    const withdrawal = this.#deps.memberChecks.withdraw(endpoints, { output: WORKLOAD_STOPPING })
+    const withdrawal = this.deps.memberChecks.withdraw(endpoints, { output: WORKLOAD_STOPPING })
     await this.#propagate(withdrawal, WORKLOAD_WAIT_MAX_MS)
-    if (withdrawal.services.length > 0) await sleep(this.#deps.clock, LAST_REQUESTS_MS)
+    if (withdrawal.services.length > 0) await sleep(this.deps.clock, LAST_REQUESTS_MS)
     return withdrawal.end
   }
 
@@ -68,7 +65,7 @@ export class MemberWithdrawals {
    * replicas at once, and a program may serve on until it is killed.
    */
   containerStopping(containerId: string): void {
-    const { nodeId, clusterState, memberChecks } = this.#deps
+    const { nodeId, clusterState, memberChecks } = this.deps
     const endpoints = clusterState.endpointsOfNode(nodeId).filter(({ owner }) => owner?.id === containerId)
     if (endpoints.length === 0) return
     const withdrawal = memberChecks.withdraw(endpoints, { output: CONTAINER_STOPPING, isLastResort: true })
@@ -83,16 +80,16 @@ export class MemberWithdrawals {
   /** Returns the output for a member whose workload or container is paused, or null. */
   whyPaused(endpoint: EndpointRecord): string | null {
     if (this.#pausedContainers.has(containerIdOf(endpoint))) return CONTAINER_PAUSED
-    return kindOf(endpoint) === "workload" && this.#deps.isWorkloadPaused(endpoint) ? WORKLOAD_PAUSED : null
+    return kindOf(endpoint) === "workload" && this.deps.isWorkloadPaused(endpoint) ? WORKLOAD_PAUSED : null
   }
 
   /** Call after the endpoints' program was paused or unpaused. Waits a limited time for the other nodes to follow. */
   pauseChanged(endpoints: readonly EndpointRecord[]): Promise<void> {
-    return this.#propagate(this.#deps.memberChecks.recheck(endpoints), WORKLOAD_WAIT_MAX_MS)
+    return this.#propagate(this.deps.memberChecks.recheck(endpoints), WORKLOAD_WAIT_MAX_MS)
   }
 
   setPausedContainers(ids: ReadonlySet<string>): void {
-    const { nodeId, clusterState } = this.#deps
+    const { nodeId, clusterState } = this.deps
     const changed = ids.symmetricDifference(this.#pausedContainers)
     if (changed.size === 0) return
     this.#pausedContainers = new Set(ids)
@@ -105,7 +102,7 @@ export class MemberWithdrawals {
 
   #expireLater(id: string, { end }: Withdrawal): void {
     this.#expire(id)
-    this.#expiring.set(id, { end, cancel: this.#deps.clock.after(WITHDRAWN_MAX_MS, () => this.#expire(id)) })
+    this.#expiring.set(id, { end, cancel: this.deps.clock.after(WITHDRAWN_MAX_MS, () => this.#expire(id)) })
   }
 
   #expire(id: string): void {
@@ -117,7 +114,7 @@ export class MemberWithdrawals {
 
   /** Resolves when all nodes have the change in their kernels, or after `maxMs`. */
   async #propagate(change: HealthChange, maxMs: number): Promise<void> {
-    const { answers, clock, log } = this.#deps
+    const { answers, clock, log } = this.deps
     if (change.services.length === 0) return
     const deadline = clock.monotonic() + maxMs
     const remainingMs = () => Math.max(0, deadline - clock.monotonic())
@@ -132,7 +129,7 @@ export class MemberWithdrawals {
   }
 
   async #confirm({ services, report }: HealthChange, timeoutMs: number): Promise<boolean> {
-    const { nodeId, clusterState, cluster } = this.#deps
+    const { nodeId, clusterState, cluster } = this.deps
     const revision = await report()
     // A node that is limited to tenants is not allowed to call `awaitChange`.
     if (clusterState.nodes.get(nodeId)?.tenants) return false

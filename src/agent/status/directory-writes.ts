@@ -111,13 +111,11 @@ interface ProbedDirectoryOptions extends Required<Pick<DirectoryWritesOptions, "
 
 class ProbedDirectory {
   readonly monitor: Monitor
-  readonly #options: ProbedDirectoryOptions
   #fault: Fault | null = null
   /** The write in progress. A later probe waits for the same write, so that a frozen disk holds only one thread. */
   #writing: Promise<Fault | null> | null = null
 
-  constructor(options: ProbedDirectoryOptions) {
-    this.#options = options
+  constructor(private readonly options: ProbedDirectoryOptions) {
     const subject = { function: "store", subject: options.name } as const
     this.monitor = new Monitor({ clock: options.clock, subject, idleMs: IDLE_MS, probe: () => this.#probe() })
   }
@@ -125,7 +123,7 @@ class ProbedDirectory {
   /** Returns why writes fail, or null. It asks for a probe if the directory does not look writable. */
   fault(): Fault | null {
     if (this.monitor.failure !== null) return this.#fault
-    const { path, required = path } = this.#options
+    const { path, required = path } = this.options
     const looksWritable = tryOr(false, () => {
       accessSync(path, constants.W_OK)
       return existsSync(required) && !isFull(path)
@@ -135,7 +133,7 @@ class ProbedDirectory {
   }
 
   async #probe(): Promise<ProbeResult> {
-    const { clock, path } = this.#options
+    const { clock, path } = this.options
     this.#writing ??= this.#write().finally(() => {
       this.#writing = null
     })
@@ -146,7 +144,7 @@ class ProbedDirectory {
   }
 
   async #write(): Promise<Fault | null> {
-    const { path, required = path, write } = this.#options
+    const { path, required = path, write } = this.options
     if (!existsSync(required))
       return {
         kind: "other",

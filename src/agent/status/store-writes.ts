@@ -27,15 +27,13 @@ export interface StoreWritesOptions extends Pick<AgentContext, "clock" | "cluste
 }
 
 export class StoreWrites {
-  readonly #options: StoreWritesOptions
   readonly #monitor: Monitor
   /** Whether a write of a user or of a probe has failed, so that only a new write shows that the store works. */
   #needsNewWrite = false
   #isSynced = false
   #evidenceAt = Number.NEGATIVE_INFINITY
 
-  constructor(options: StoreWritesOptions) {
-    this.#options = options
+  constructor(private readonly options: StoreWritesOptions) {
     const subject = { function: "store", subject: null } as const
     this.#monitor = new Monitor({ clock: options.clock, subject, idleMs: STORE_IDLE_MS, probe: () => this.#probe() })
   }
@@ -46,7 +44,7 @@ export class StoreWrites {
   }
 
   applyBatch({ opening, changes }: ChangeBatch, source: BatchSource): void {
-    const now = this.#options.clock.monotonic()
+    const now = this.options.clock.monotonic()
     if (!this.#isSynced || source !== "cluster" || (!opening && changes.length === 0)) return
     if (this.#monitor.observation().state !== "working") return this.#monitor.suspect()
     if (opening || now - this.#evidenceAt < EVIDENCE_INTERVAL_MS) return
@@ -79,7 +77,7 @@ export class StoreWrites {
   }
 
   async #probe(): Promise<ProbeResult> {
-    const { cluster, clock } = this.#options
+    const { cluster, clock } = this.options
     // The write of the previous idle probe must be too old to answer this one.
     const maxAgeMs = this.#needsNewWrite ? 0 : STORE_IDLE_MS / 2
     this.#needsNewWrite = false
@@ -98,8 +96,8 @@ export class StoreWrites {
 
   /** Whether `status` has another problem for the failure. That problem goes at once with its cause; a probe's does not. */
   async #isExplained(error: OvlError | undefined): Promise<boolean> {
-    if (this.#options.hasStopped() || EXPLAINED_CODES.includes(error?.code ?? "")) return true
-    const info = await this.#options.cluster.info().catch(() => null)
+    if (this.options.hasStopped() || EXPLAINED_CODES.includes(error?.code ?? "")) return true
+    const info = await this.options.cluster.info().catch(() => null)
     return !info?.leader || (info.etcd?.problems ?? []).some(({ level }) => level === "error")
   }
 }

@@ -56,21 +56,19 @@ export function followLegs(context: RunContext, first: TraceFacts, named: Endpoi
 }
 
 class LegWalk {
-  readonly #journey: Journey & RunContext
-  /**
-   * Whether the first run showed that the path works. If so, a leg that cannot be followed does not count as broken.
-   */
-  readonly #isWorking: boolean
   readonly #path: RoutedPath = { hops: [], warnings: [], hasChanged: false }
   /** The name of the sending workload of each leg so far, by `legKey`. */
   readonly #senders = new Map<string, string>()
   /** The watch time that was enough for the previous leg, with which the next leg starts. */
   #waitMs = WAITS_MS[0]!
 
-  constructor(journey: Journey & RunContext, isWorking: boolean) {
-    this.#journey = journey
-    this.#isWorking = isWorking
-  }
+  constructor(
+    private readonly journey: Journey & RunContext,
+    /**
+     * Whether the first run showed that the path works. If so, a leg that cannot be followed does not count as broken.
+     */
+    private readonly isWorking: boolean,
+  ) {}
 
   async follow(start: Position): Promise<RoutedPath> {
     for (let position: Position | null = start; position !== null;) position = await this.#advance(position)
@@ -80,9 +78,9 @@ class LegWalk {
   /** Adds the hops of one leg. Returns the packet's next position, or null at the end of the path. */
   async #advance(position: Position): Promise<Position | null> {
     const { at, onward } = position
-    const impostor = impostorAt(position, this.#journey)
+    const impostor = impostorAt(position, this.journey)
     if (impostor) return this.#break(this.#departure(position), impostor)
-    const leg = await nextLeg(this.#journey, at, onward)
+    const leg = await nextLeg(this.journey, at, onward)
     if ("code" in leg) return this.#end(this.#departure(position), leg)
     const loop = this.#loopAt(leg)
     if (loop) return this.#end(this.#departure(position), loop)
@@ -94,12 +92,12 @@ class LegWalk {
     const facts = await this.#watch(leg)
     facts.source.places.interface.outbound = position.onward.detail
     const waitMs = Math.max(this.#waitMs, SECOND_WAIT_MS)
-    const diagnosis = this.#isWorking ? diagnose(facts) : await refined(this.#journey, facts, waitMs)
+    const diagnosis = this.isWorking ? diagnose(facts) : await refined(this.journey, facts, waitMs)
     this.#add(leg, diagnosis)
     if (diagnosis.hasArrived) return null
     const last = this.#path.hops.at(-1)!
-    const { at, onward, isHome } = receiverOf(facts, this.#journey)
-    if (!last.ok && !this.#isWorking) return null
+    const { at, onward, isHome } = receiverOf(facts, this.journey)
+    if (!last.ok && !this.isWorking) return null
     if (last.ok && isHome) return onward?.refusal ? this.#break(last, onward.refusal) : null
     if (last.ok && onward) return { at, onward }
     if (!last.ok) this.#path.hops.pop()
@@ -108,9 +106,9 @@ class LegWalk {
   }
 
   async #watch(leg: TracePlan, waitMs = this.#waitMs): Promise<TraceFacts> {
-    const facts = await run(this.#journey, leg, { waitMs, withRules: false })
-    const { onward, isHome } = receiverOf(facts, this.#journey)
-    const isPassedOn = isHome || (onward && (onward.mac !== null || !this.#isWorking))
+    const facts = await run(this.journey, leg, { waitMs, withRules: false })
+    const { onward, isHome } = receiverOf(facts, this.journey)
+    const isPassedOn = isHome || (onward && (onward.mac !== null || !this.isWorking))
     const { hops, hasArrived } = diagnose(facts)
     // An unanswered datagram does not count as crossed, because its answer may need the longer wait.
     const isCrossed = isPassedOn && !hasArrived && hops.every(({ ok, code }) => ok || code === "trace_port_closed")
@@ -143,17 +141,17 @@ class LegWalk {
 
   #departure({ at, onward }: Position): TraceHop {
     const device = (onward.refusal === null && onward.device) || at.ifname
-    const hop = departureHop(this.#journey.clusterState.nameOf("nodes", at.nodeId), device, onward)
+    const hop = departureHop(this.journey.clusterState.nameOf("nodes", at.nodeId), device, onward)
     const { direction, leg = at.workload } = this.#path.hops.at(-1) ?? hop
     return { ...hop, leg: direction === hop.direction ? leg : at.workload }
   }
 
   /** Ends the path at a hop that is broken, or beyond which a path that works cannot be followed. */
   #end(hop: TraceHop, stop: Stop): null {
-    if (!this.#isWorking) return this.#break(hop, stop)
+    if (!this.isWorking) return this.#break(hop, stop)
     if (this.#path.hops.at(-1) !== hop) this.#path.hops.push(hop)
     const detail = `the answer arrives, but the rest of its path is not shown: ${stop.detail}`
-    const hint = stop.code === "trace_silent" ? stop.hint : `ovl capture ${this.#journey.plan.source.workload}`
+    const hint = stop.code === "trace_silent" ? stop.hint : `ovl capture ${this.journey.plan.source.workload}`
     this.#path.warnings.push({ node: hop.node, code: "trace_silent", detail, hint })
     return null
   }

@@ -45,15 +45,13 @@ export function throughPort(facts: PortFacts): Path {
 }
 
 class PortPath {
-  readonly #facts: PortFacts
   readonly #hops: TraceHop[]
   readonly #warnings: Path["warnings"]
   /** The last hop of `facts.outer`, the trace to the node's port that ignores the service behind it. */
   readonly #end: TraceHop
   readonly #entryName: string
 
-  constructor(facts: PortFacts) {
-    this.#facts = facts
+  constructor(private readonly facts: PortFacts) {
     this.#hops = facts.outer.hops.filter(({ ok, direction }) => ok && direction === "there")
     this.#warnings = [...facts.outer.warnings]
     this.#end = facts.outer.hops.at(-1)!
@@ -61,12 +59,12 @@ class PortPath {
   }
 
   silence(nodeId: string, why: string): Stop & { node: string } {
-    const detail = `its hops to service ${this.#facts.service.name} are not shown: ${why}`
+    const detail = `its hops to service ${this.facts.service.name} are not shown: ${why}`
     return { node: this.#nameOf(nodeId), code: "trace_silent", detail, hint: "ovl node ls" }
   }
 
   withoutArrival(): Path {
-    const { outer, task } = this.#facts
+    const { outer, task } = this.facts
     const { ok, at, code, node } = this.#end
     if (!ok && at !== "outside") return outer
     const isAnswered = ok || code === "trace_port_closed"
@@ -77,7 +75,7 @@ class PortPath {
   }
 
   fromEntry(entry: PortReport, arrival: PortSighting): Path {
-    const { service, task, sourceNodeId, reports } = this.#facts
+    const { service, task, sourceNodeId, reports } = this.facts
     const { toTransit } = entry.seen
     if (task.entryId !== sourceNodeId) {
       const hop = this.#hop(this.#entryName, "underlay", WHY.underlay, arrival)
@@ -97,7 +95,7 @@ class PortPath {
   }
 
   #toMember(entry: PortReport, report: PortReport, node: string, transit: string): Path {
-    const { clusterState, service, task } = this.#facts
+    const { clusterState, service, task } = this.facts
     const { fromTransit, delivery, answer } = report.seen
     const crossing = this.#hop(node, transit, WHY.transit, fromTransit)
     if (!fromTransit) return this.#break(crossing, lostOnTransit("packet", this.#entryName, node))
@@ -146,7 +144,7 @@ class PortPath {
   }
 
   #whyNotTranslated({ faults }: PortReport, arrival: PortSighting): Stop {
-    const { clusterState, service, members, task } = this.#facts
+    const { clusterState, service, members, task } = this.facts
     const network = clusterState.nameOf("networks", service.networkId)
     const inspect = `ovl service inspect ${service.name}.${network}`
     const held = faults.find(({ code }) => code === "port_taken")
@@ -172,13 +170,13 @@ class PortPath {
   /** Returns the id of the node that the packet's destination address on the transit network stands for. */
   #nodeBehind({ device, to }: PortSighting): string {
     const transit = TRANSITS.find((each) => each.device === device)!
-    const numbers = nodeNumbers(this.#facts.clusterState)
-    const own = numbers.get(this.#facts.task.entryId)!
+    const numbers = nodeNumbers(this.facts.clusterState)
+    const own = numbers.get(this.facts.task.entryId)!
     return [...numbers].find(([, number]) => pairAddress(transit, familyOf(to), own, number) === to)?.[0] ?? to
   }
 
   #nameOf(nodeId: string): string {
-    return this.#facts.clusterState.nodes.get(nodeId)?.name ?? nodeId
+    return this.facts.clusterState.nodes.get(nodeId)?.name ?? nodeId
   }
 
   #hop(node: string, at: string, why: string, sighting?: PortSighting): TraceHop {
@@ -188,7 +186,7 @@ class PortPath {
   }
 
   #serviceHop(node: string, why: string, sighting?: PortSighting, member?: string): TraceHop {
-    const { clusterState, service } = this.#facts
+    const { clusterState, service } = this.facts
     const network = clusterState.nameOf("networks", service.networkId)
     return { ...this.#hop(node, "service", why, sighting), service: { name: service.name, network, member } }
   }
@@ -203,7 +201,7 @@ class PortPath {
 
   /** Returns the finished path, with the answer's hops on the source's node added. */
   #home(): Path {
-    const back = this.#facts.outer.hops.filter(({ direction }) => direction === "back")
+    const back = this.facts.outer.hops.filter(({ direction }) => direction === "back")
     return { hops: [...this.#hops, ...back], warnings: this.#warnings }
   }
 }

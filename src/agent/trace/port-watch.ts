@@ -28,8 +28,6 @@ import { FRAMES_MAX, SNAPLEN_BYTES } from "./observation-points.ts"
 const READ_MS = 50
 
 export class PortWatch {
-  readonly #host: TraceHost
-  readonly #task: PortTask
   readonly #service: ServiceRecord
   readonly #marks: MarkReader
   readonly #capture: FrameCapture | null
@@ -37,13 +35,14 @@ export class PortWatch {
   #isFinished = false
 
   /** Opens a packet socket. Call `readUntilFinished` next, which closes the socket. Errors: service_not_found. */
-  constructor(host: TraceHost, task: PortTask) {
+  constructor(
+    private readonly host: TraceHost,
+    private readonly task: PortTask,
+  ) {
     const service = host.clusterState.publishedServices.get(task.serviceId)
     const hasPort = service?.publish.some((each) => hasHostPort(each, task.protocol, task.port))
     if (service?.networkId !== task.networkId || !hasPort)
       throw new OvlError("service_not_found", "it does not have the service's port")
-    this.#host = host
-    this.#task = task
     this.#service = service
     this.#marks = new MarkReader(task.token, task.protocol)
     const filter = compileFilter(this.#marks.condition(0), SNAPLEN_BYTES, "any")
@@ -51,7 +50,7 @@ export class PortWatch {
   }
 
   async readUntilFinished(timeoutMs: number): Promise<void> {
-    const { clock } = this.#host
+    const { clock } = this.host
     const until = clock.monotonic() + timeoutMs
     try {
       for (; !this.#isFinished && clock.monotonic() < until; await sleep(clock, READ_MS)) this.#read()
@@ -96,22 +95,22 @@ export class PortWatch {
       return outgoing ? "answerToTransit" : "answerFromTransit"
     }
     if (kind !== "request") return !outgoing && from === this.#seen.delivery?.to ? "answer" : null
-    if (to === this.#task.address) return outgoing ? null : "arrival"
+    if (to === this.task.address) return outgoing ? null : "arrival"
     return outgoing && this.#seen.fromTransit ? "delivery" : null
   }
 
   #memberAt(address: string): EndpointRecord | undefined {
-    const { clusterState, nodeId } = this.#host
-    const routes = new MemberRoutes(this.#host)
+    const { clusterState, nodeId } = this.host
+    const routes = new MemberRoutes(this.host)
     return membersOf(clusterState, this.#service)
       .map(({ endpoint }) => endpoint)
       .find((each) => each.nodeId === nodeId && routes.of(each, familyOf(address)).address === address)
   }
 
   #heldPortFault(): TraceFault | null {
-    const { nodeId, kernel } = this.#host
-    if (nodeId !== this.#task.entryId || this.#seen.toTransit) return null
-    return hostListenerFault(kernel.diagnostics, this.#task, `service ${this.#service.name}`)
+    const { nodeId, kernel } = this.host
+    if (nodeId !== this.task.entryId || this.#seen.toTransit) return null
+    return hostListenerFault(kernel.diagnostics, this.task, `service ${this.#service.name}`)
   }
 
   /**
@@ -121,7 +120,7 @@ export class PortWatch {
   #closedPortFault(member: EndpointRecord, { to, port }: PortSighting): TraceFault | null {
     const { workload, netns } = member
     if (netns === null || port === null || isBehindNamespace(member) || this.#seen.answer?.kind === "reply") return null
-    const { protocol } = this.#task
-    return listenerFault(this.#host.kernel.diagnostics, { workload, netns, called: [to], protocol, port })
+    const { protocol } = this.task
+    return listenerFault(this.host.kernel.diagnostics, { workload, netns, called: [to], protocol, port })
   }
 }

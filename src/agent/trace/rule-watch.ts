@@ -30,11 +30,12 @@ interface Packet extends NamedPacket {
 }
 
 export class RuleWatch {
-  readonly #end: LocalEnd
   readonly #traces = new Map<NamespacePath, RuleTrace>()
 
-  constructor(diagnostics: Diagnostics, end: LocalEnd) {
-    this.#end = end
+  constructor(
+    diagnostics: Diagnostics,
+    private readonly end: LocalEnd,
+  ) {
     for (const netns of new Set([HOST_NAMESPACE, end.netns ?? HOST_NAMESPACE])) {
       const trace = diagnostics.traceRules(netns, `ovl-trace-${end.task.token}-${end.role}`, marksOf(end))
       // An older kernel cannot trace rules. The broken hop is then reported without its rule.
@@ -47,11 +48,10 @@ export class RuleWatch {
       for (const verdict of trace.read()) {
         // A relay drops each packet of other nodes that it has passed on as a copy.
         if (verdict.table === PASSTHROUGH_TABLE) continue
-        const packet = packetOf(verdict, this.#end)
-        if (packet && isOffPath(packet, this.#end)) continue
-        if (packet && verdict.verdict === "drop") return [dropFault(netns, verdict, packet, this.#end)]
-        if (packet && netns === HOST_NAMESPACE && isDiverted(verdict, this.#end))
-          return [divertFault(verdict, this.#end)]
+        const packet = packetOf(verdict, this.end)
+        if (packet && isOffPath(packet, this.end)) continue
+        if (packet && verdict.verdict === "drop") return [dropFault(netns, verdict, packet, this.end)]
+        if (packet && netns === HOST_NAMESPACE && isDiverted(verdict, this.end)) return [divertFault(verdict, this.end)]
       }
       return []
     })

@@ -39,21 +39,18 @@ const CLOSE_DELAY_MS = 50
 const FAULTS_MAX = 16
 
 export class TraceWatches {
-  readonly #host: TraceHost
   readonly #watches = new Map<string, Watch>()
   readonly #portWatches = new Map<string, PortWatch>()
   readonly #shares = new Shares(WATCHES_MAX)
   readonly #portShares = new Shares(WATCHES_MAX)
 
-  constructor(host: TraceHost) {
-    this.#host = host
-  }
+  constructor(private readonly host: TraceHost) {}
 
   /** Starts to watch for the task's packets. A repeated call does nothing. Errors: trace_busy (unavailable). */
   watch(task: TraceTask, share = ADMINISTRATORS): void {
     if (this.#watches.has(task.token)) return
     requireRoom(this.#shares, share)
-    const watch = new Watch(this.#host, task, () => {
+    const watch = new Watch(this.host, task, () => {
       this.#watches.delete(task.token)
       release()
     })
@@ -76,7 +73,7 @@ export class TraceWatches {
   watchPort(task: PortTask, share = ADMINISTRATORS): void {
     if (this.#portWatches.has(task.token)) return
     requireRoom(this.#portShares, share)
-    const watch = new PortWatch(this.#host, task)
+    const watch = new PortWatch(this.host, task)
     this.#portWatches.set(task.token, watch)
     const release = this.#portShares.take(share)
     void watch.readUntilFinished(WATCH_MAX_MS).finally(() => {
@@ -104,8 +101,6 @@ interface WatchedEnd {
 }
 
 class Watch {
-  readonly #host: TraceHost
-  readonly #task: TraceTask
   readonly #ends: WatchedEnd[]
   readonly #points: ObservationPoints
   readonly #rules: Map<LocalEnd, RuleWatch>
@@ -115,9 +110,11 @@ class Watch {
   #closeAt: number
   #report: Promise<TraceEnd[]> | null = null
 
-  constructor(host: TraceHost, task: TraceTask, onClosed: () => void) {
-    this.#host = host
-    this.#task = task
+  constructor(
+    private readonly host: TraceHost,
+    private readonly task: TraceTask,
+    onClosed: () => void,
+  ) {
     const ends = localEnds(host, task)
     // Collect faults before the first packet is sent, since the daemon may repair them at any moment.
     this.#ends = ends.map((end) => ({
@@ -137,17 +134,17 @@ class Watch {
     this.#closeAt = Number.POSITIVE_INFINITY
     this.#report ??= this.#sendAndReport()
     return this.#report.finally(() => {
-      this.#closeAt = this.#host.clock.monotonic() + CLOSE_DELAY_MS
+      this.#closeAt = this.host.clock.monotonic() + CLOSE_DELAY_MS
     })
   }
 
   async #sendAndReport(): Promise<TraceEnd[]> {
     // The packets are repeated until they are answered, so they pass a lossy path too.
-    const pair = this.#task.withRules ? null : this.#ends.find(({ end }) => end.role === "source")?.end.pair
+    const pair = this.task.withRules ? null : this.#ends.find(({ end }) => end.role === "source")?.end.pair
     const [loss] = await Promise.all([pair?.measureLoss(), this.#send()])
     this.#points.read()
     return this.#ends.map(({ end, faults }) => {
-      const onward = onwardOf(this.#host.kernel, end, this.#points.frames(end))
+      const onward = onwardOf(this.host.kernel, end, this.#points.frames(end))
       return {
         role: end.role,
         watched: this.#points.watched(end),
@@ -181,13 +178,13 @@ class Watch {
 
   /** Repeats the packets until the largest is answered. For a leg of a routed path, it sends for all of `waitMs`. */
   async #send(): Promise<void> {
-    const { clock, kernel } = this.#host
-    const task = this.#task
+    const { clock, kernel } = this.host
+    const task = this.task
     const sender = this.#sender
     if (sender === null) return
     const protocol = sender.port === null ? "icmp" : (task.ports?.protocol ?? "tcp")
     const { workload, to, port } = sender
-    this.#host.ownProbes?.announce({ workload, to, protocol, port, time: clock.now(), durationMs: task.waitMs })
+    this.host.ownProbes?.announce({ workload, to, protocol, port, time: clock.now(), durationMs: task.waitMs })
     const until = clock.monotonic() + task.waitMs
     for (let sendAt = 0; clock.monotonic() < until; await sleep(clock, READ_MS)) {
       if (clock.monotonic() >= sendAt) {
@@ -200,7 +197,7 @@ class Watch {
   }
 
   async #readUntilClosed(): Promise<void> {
-    const { clock } = this.#host
+    const { clock } = this.host
     try {
       for (; clock.monotonic() < this.#closeAt; await sleep(clock, READ_MS)) this.#points.read()
     } finally {

@@ -27,12 +27,11 @@ export interface DeviceSyncOptions {
 }
 
 export class DeviceSync {
-  readonly #deps: DeviceSyncOptions
   readonly #turns = new HandshakeTurns()
   readonly #hold: EndpointHold
   readonly #paths = new NarrowPaths((address) => {
     // A link-local endpoint has a zone, which is no part of its address.
-    const path = this.#deps.kernel.pathMtu(null, address.replace(/%.*/, ""))
+    const path = this.deps.kernel.pathMtu(null, address.replace(/%.*/, ""))
     return path && (path.refused ?? path.mtu)
   })
   /** What the merger was last written for, or null if its state is unknown. */
@@ -48,9 +47,8 @@ export class DeviceSync {
   #byAddress: Map<string, ObservedPeer> | null = null
   #settings: LinkSettings | null = null
 
-  constructor(options: DeviceSyncOptions) {
-    this.#deps = options
-    this.#hold = new EndpointHold(options.clock)
+  constructor(private readonly deps: DeviceSyncOptions) {
+    this.#hold = new EndpointHold(deps.clock)
   }
 
   /** Whether a peer's endpoint is being rewritten continuously. If so, call `syncPeers` again at once. */
@@ -79,13 +77,13 @@ export class DeviceSync {
    * `mayMerge` only in a cluster without limited nodes, and call `syncMerger` then.
    */
   async syncLink(settings: LinkSettings, recheck: boolean, mayMerge = false): Promise<WireguardDevice> {
-    const { kernel, name, onRepair } = this.#deps
+    const { kernel, name, onRepair } = this.deps
     const isSame = () => Bun.deepEquals(settings, this.#settings)
     if (this.device && !recheck && isSame()) return this.device
     const device = await kernel.tunnel.ensureDevice(name, mayMerge)
     if (device.index !== this.device?.index) this.peers = new Map()
     this.device = device
-    await explainPortInUse(this.#deps, () => {
+    await explainPortInUse(this.deps, () => {
       // The settings are compared only now, because `applyMtus` may have changed them during the awaits above.
       const wasApplied = isSame()
       const changed = device.ensureSettings(settings)
@@ -114,7 +112,7 @@ export class DeviceSync {
 
   /** Writes the key, the port and the peers where they differ from the last reading. Call `read` first. */
   async syncPeers(privateKey: string, desired: readonly DesiredPeer[], rewriteEndpoints = false): Promise<void> {
-    const { port, clock } = this.#deps
+    const { port, clock } = this.deps
     const observed = this.#observed
     const { peers, restart } = this.#turns.apply(desired, this.peers, clock.monotonic())
     const change: DeviceChange = { peers: planPeers(peers, observed.peers, { restart, rewriteEndpoints }) }
@@ -126,7 +124,7 @@ export class DeviceSync {
     this.#hold.update(desired, this.peers)
     if (change.peers.length === 0 && !change.port && !change.privateKey && !this.isHolding) return
     if (restart.size > 0) this.#forgetSessions(restart)
-    await explainPortInUse(this.#deps, () => this.device!.configure(change))
+    await explainPortInUse(this.deps, () => this.device!.configure(change))
     await this.#hold.write(this.device!)
     await this.read()
   }
@@ -136,7 +134,7 @@ export class DeviceSync {
    * after a change, or with `recheck`. It never throws: without the merger, packets go one by one.
    */
   syncMerger(recheck: boolean): void {
-    const { kernel, clock, log, onRepair } = this.#deps
+    const { kernel, clock, log, onRepair } = this.deps
     const { index, mergesPackets } = this.device!
     const limits = this.#paths.find(mergesPackets ? this.#observed.peers : [], this.#settings!, clock.monotonic())
     const isSame = Bun.deepEquals({ index, limits }, this.#merger)
@@ -165,7 +163,7 @@ export class DeviceSync {
 
   /** Removes the peers from the device if the device exists. Never creates the device. */
   async removePeers(publicKeys: readonly string[]): Promise<void> {
-    this.device = this.#deps.kernel.tunnel.findDevice(this.#deps.name)
+    this.device = this.deps.kernel.tunnel.findDevice(this.deps.name)
     if (this.device === null) return
     await this.read()
     const present = publicKeys.filter((key) => this.peers.has(key))
@@ -179,7 +177,7 @@ export class DeviceSync {
    * tunnel_failed instead if `syncLink` could not create a replacement.
    */
   async removeIfMerging(): Promise<void> {
-    const { kernel, name } = this.#deps
+    const { kernel, name } = this.deps
     if (!kernel.tunnel.findDevice(name)?.mergesPackets) return
     if (kernel.tunnel.implementation() !== null) return this.remove()
     const why = "its wireguard-go merges packets, which cannot be filtered, and the program is no longer installed"
@@ -189,7 +187,7 @@ export class DeviceSync {
   }
 
   async remove(): Promise<void> {
-    const { kernel, name } = this.#deps
+    const { kernel, name } = this.deps
     // Remove the routes first: a device that is being deleted drops packets routed to it.
     if (this.device && this.#settings) {
       const device = this.device

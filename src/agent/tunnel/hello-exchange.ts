@@ -66,7 +66,6 @@ interface Exchange {
 }
 
 export class HelloExchange {
-  readonly #deps: HelloExchangeOptions
   #topology: Topology | null = null
   #byAddress = new Map<string, TunnelPeer>()
   /** The state of the exchange with each peer to which this node sends hellos, by node id. */
@@ -74,9 +73,7 @@ export class HelloExchange {
   /** When the next hello over the standby device is due, by node id. */
   #standbyDue = new Map<string, number>()
 
-  constructor(options: HelloExchangeOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: HelloExchangeOptions) {}
 
   /** Returns which packets to or from the peer are lost, according to the hellos, or null if none are. */
   loss(nodeId: string): "all" | "full-size" | null {
@@ -132,7 +129,7 @@ export class HelloExchange {
   }
 
   tick(topology: Topology): void {
-    const { main, finder } = this.#deps
+    const { main, finder } = this.deps
     if (topology !== this.#topology)
       this.#byAddress = new Map(topology.peers.map((peer) => [peer.tunnel.address, peer]))
     this.#topology = topology
@@ -153,11 +150,11 @@ export class HelloExchange {
 
   /** Sends hellos to the peers that are routed over the standby device, unless their usual hellos take that way. */
   #askOnStandby(peers: readonly TunnelPeer[]): void {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const before = this.#standbyDue
     this.#standbyDue = new Map()
     for (const peer of peers) {
-      if (!this.#deps.isOnStandby(peer.id) || !peer.alive || this.#exchanges.get(peer.id)?.onMain === false) continue
+      if (!this.deps.isOnStandby(peer.id) || !peer.alive || this.#exchanges.get(peer.id)?.onMain === false) continue
       const due = before.get(peer.id) ?? now + STANDBY_INTERVAL_MS
       this.#standbyDue.set(peer.id, now < due ? due : now + STANDBY_INTERVAL_MS)
       // Only the answer to a `full` hello is as large as that hello.
@@ -170,7 +167,7 @@ export class HelloExchange {
    * rare on an idle path.
    */
   #ask(peer: TunnelPeer, exchange: Exchange, isUrgent: boolean): void {
-    const { main, finder, clock } = this.#deps
+    const { main, finder, clock } = this.deps
     const { small, full, onMain } = exchange
     const endpoint = main.peers.get(peer.tunnel.publicKey)?.endpoint
     const isIdle = full.lost === 0 && endpoint === exchange.fullSentTo && !finder.hasTrafficSince(peer.id, full.sentAt)
@@ -184,7 +181,7 @@ export class HelloExchange {
   }
 
   #takeTurn(series: Series, isUrgent: boolean): boolean {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     if (now - series.sentAt < (isUrgent || series.lost > 0 ? HELLO_RETRY_MS : HELLO_INTERVAL_MS)) return false
     series.sentAt = now
     series.lost++
@@ -195,14 +192,14 @@ export class HelloExchange {
     const peer = this.#byAddress.get(source)
     const hello = peer && decodeHello(bytes)
     if (!peer || !hello) return
-    this.#deps.finder.takeHello(peer.id, hello, bytes.length)
+    this.deps.finder.takeHello(peer.id, hello, bytes.length)
     // The answer to a hello of `#askOnStandby` counts for no exchange.
     if (hello.kind === "answer" && hello.full && bytes.length === STANDBY_HELLO_BYTES) return
     const exchange = this.#exchangeOf(peer, hello)
     if (exchange) exchange.hasReceived = true
     if (hello.kind === "ask") void this.#answer(peer, hello, bytes.length)
-    else if (exchange && this.#deps.main.hasSession(peer.tunnel.publicKey)) {
-      exchange.answeredAt = this.#deps.clock.monotonic()
+    else if (exchange && this.deps.main.hasSession(peer.tunnel.publicKey)) {
+      exchange.answeredAt = this.deps.clock.monotonic()
       if (exchange.isConfirmed && exchange.small.lost > 1) exchange.gapAt = exchange.answeredAt
       exchange.isConfirmed = true
       exchange[hello.full ? "full" : "small"].lost = 0
@@ -216,7 +213,7 @@ export class HelloExchange {
   }
 
   async #answer(peer: TunnelPeer, ask: Hello, askedBytes: number): Promise<void> {
-    const { main, wake } = this.#deps
+    const { main, wake } = this.deps
     const { full, onMain, offer } = ask
     // `hasSession` would be wrong here: while this node's key changes, the peer's hellos use the standby device.
     const hasReadNone = () => main.peers.get(peer.tunnel.publicKey)?.lastHandshake === 0
@@ -234,7 +231,7 @@ export class HelloExchange {
 
   /** An answer is passed with the peer's offer, which this node's offer replaces. */
   #send(peer: TunnelPeer, hello: Hello, bytes = 0): void {
-    const { finder, send } = this.#deps
+    const { finder, send } = this.deps
     const message = hello.full ? hello : { ...hello, offer: finder.makeOffer(peer.id, hello.offer !== undefined) }
     const payload = encodeHello(message, bytes)
     finder.countOwnPacket(peer.id, payload.length)

@@ -47,7 +47,6 @@ interface Step {
 }
 
 export class KeyRotation {
-  readonly #deps: KeyRotationOptions
   /**
    * The ids of the peers that are routed over the standby device. Null until the first sync after the daemon starts.
    */
@@ -56,16 +55,14 @@ export class KeyRotation {
   #step: Step | null = null
   #hasWarned = false
 
-  constructor(options: KeyRotationOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: KeyRotationOptions) {}
 
   /**
    * Creates, updates or removes the standby device. Call it before the main device's peers are changed. It never
    * rejects: without a standby device, keys change in place.
    */
   async syncStandby(topology: Topology): Promise<void> {
-    const { standby, log } = this.#deps
+    const { standby, log } = this.deps
     const peers = standbyPeers(topology)
     try {
       if (peers.length > 0) return await this.#raiseStandby(topology, peers)
@@ -79,11 +76,11 @@ export class KeyRotation {
   }
 
   async #raiseStandby(topology: Topology, peers: readonly TunnelPeer[]): Promise<void> {
-    const { standby, keys } = this.#deps
+    const { standby, keys } = this.deps
     const own = topology.self.tunnel?.nextKey
     const { privateKey } = own && own !== keys.current.publicKey ? keys.next() : keys.current
     const routed = () => peers.filter((peer) => this.#hasStandbySession(peer) && !this.#isMainReady(topology, peer))
-    const desired = (peer: TunnelPeer) => standbyPeer(topology, peer, this.#deps.standbyEndpoint(peer))
+    const desired = (peer: TunnelPeer) => standbyPeer(topology, peer, this.deps.standbyEndpoint(peer))
     await standby.syncLink(standbySettings(topology, routed().map(desired)), true)
     await standby.read()
     await standby.syncPeers(privateKey, peers.map(desired))
@@ -97,19 +94,19 @@ export class KeyRotation {
   }
 
   #hasStandbySession({ tunnel }: TunnelPeer): boolean {
-    return this.#deps.standby.hasSession(tunnel.nextKey ?? tunnel.publicKey)
+    return this.deps.standby.hasSession(tunnel.nextKey ?? tunnel.publicKey)
   }
 
   /** Whether the main devices have a confirmed session with their final keys. A failed peer answers no hellos. */
   #isMainReady(topology: Topology, peer: TunnelPeer): boolean {
-    const { main, hellos } = this.#deps
+    const { main, hellos } = this.deps
     const hasSession = hasFinalKeys(topology, peer) && main.hasSession(peer.tunnel.publicKey)
     return hasSession && (!peer.alive || hellos.isConfirmedFor(topology, peer))
   }
 
   /** Advances this node's key rotation, which may change its current key. Returns `nextKey` for the node's record. */
   advance(topology: Topology): string | null {
-    const { keys } = this.#deps
+    const { keys } = this.deps
     const record = topology.self.tunnel
     if (!record?.rotating) return null
     const peers = standbyPeers(topology).filter(({ alive }) => alive)
@@ -129,13 +126,13 @@ export class KeyRotation {
   /** Keys of the peers that have sent data over the standby device since the last call. */
   #standbySenders(): Set<string> {
     const before = this.#received
-    this.#received = new Map(this.#deps.standby.peers.values().map((peer) => [peer.publicKey, peer.receivedBytes]))
+    this.#received = new Map(this.deps.standby.peers.values().map((peer) => [peer.publicKey, peer.receivedBytes]))
     const senders = [...this.#received].filter(([key, bytes]) => bytes - (before.get(key) ?? 0) > KEEPALIVE_BYTES)
     return new Set(senders.map(([key]) => key))
   }
 
   #isOver(name: string, late: readonly TunnelPeer[], timeoutMs = STEP_TIMEOUT_MS): boolean {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     if (this.#step?.name !== name) this.#step = { name, since: now, timeoutMs, readyAt: null, isDone: false }
     const step = this.#step
     if (step.isDone) return true
@@ -144,7 +141,7 @@ export class KeyRotation {
     step.readyAt = late.length > 0 ? null : (step.readyAt ?? now)
     step.isDone = now - (step.readyAt ?? now) >= DRAIN_MS || now - step.since >= step.timeoutMs
     if (step.isDone && late.length > 0)
-      this.#deps.log.warn("key rotation continues without a handshake", { nodes: late.map((peer) => peer.name).join() })
+      this.deps.log.warn("key rotation continues without a handshake", { nodes: late.map((peer) => peer.name).join() })
     return step.isDone
   }
 }

@@ -19,15 +19,13 @@ interface Outage {
 }
 
 export class Outages {
-  readonly #ask: AskDaemons
-  readonly #clock: Clock
   #outages = new Map<string, Outage>()
   #isAsking = false
 
-  constructor(ask: AskDaemons, clock: Clock) {
-    this.#ask = ask
-    this.#clock = clock
-  }
+  constructor(
+    private readonly ask: AskDaemons,
+    private readonly clock: Clock,
+  ) {}
 
   isConfirmed(nodeId: string): boolean {
     return (this.#outages.get(nodeId)?.answers ?? 0) >= 2
@@ -35,17 +33,17 @@ export class Outages {
 
   /** Asks the daemons of the peers in `down`, whose tunnel is down. Call after each reconcile pass. Never rejects. */
   async update(down: readonly string[]): Promise<void> {
-    const now = this.#clock.monotonic()
+    const now = this.clock.monotonic()
     this.#outages = new Map(down.map((id) => [id, this.#outages.get(id) ?? { answers: 0, dueAt: now }]))
     const due = [...this.#outages].filter(([id, { dueAt }]) => dueAt <= now && !this.isConfirmed(id))
     if (this.#isAsking || due.length === 0) return
     const asked = due.sort(([, a], [, b]) => a.dueAt - b.dueAt).slice(0, REQUEST_NODES_MAX)
     this.#isAsking = true
-    const answering = await this.#ask(asked.map(([id]) => id))
+    const answering = await this.ask(asked.map(([id]) => id))
     this.#isAsking = false
     for (const [id, outage] of asked) {
       outage.answers = answering.includes(id) ? outage.answers + 1 : 0
-      outage.dueAt = this.#clock.monotonic() + OUTAGE_CONFIRM_MS
+      outage.dueAt = this.clock.monotonic() + OUTAGE_CONFIRM_MS
     }
   }
 }

@@ -2,17 +2,16 @@ import { aligned, type Clock, Timer } from "../../base/clock.ts"
 
 /** Runs a task, never twice at once: on request, and again after the milliseconds that it returns, unless null. */
 export class PassLoop {
-  readonly #clock: Clock
   readonly #timer: Timer
-  readonly #pass: () => Promise<number | null>
   #last: Promise<void> = Promise.resolve()
   #isQueued = false
 
   /** `pass` must not reject. */
-  constructor(clock: Clock, pass: () => Promise<number | null>) {
-    this.#clock = clock
+  constructor(
+    private readonly clock: Clock,
+    private readonly pass: () => Promise<number | null>,
+  ) {
     this.#timer = new Timer(clock, () => this.run())
-    this.#pass = pass
   }
 
   /**
@@ -25,8 +24,8 @@ export class PassLoop {
     this.#last = this.#last.then(async () => {
       this.#isQueued = false
       this.#timer.cancel()
-      const nextMs = this.#timer.isClosed ? null : await this.#pass()
-      if (nextMs !== null) this.#timer.set(aligned(this.#clock, nextMs))
+      const nextMs = this.#timer.isClosed ? null : await this.pass()
+      if (nextMs !== null) this.#timer.set(aligned(this.clock, nextMs))
     })
     return this.#last
   }

@@ -106,7 +106,6 @@ function directEndpoints({ candidates }: TunnelPeer): string[] {
 }
 
 export class PathFinder {
-  readonly #deps: PathFinderOptions
   readonly #timer: Timer
   #topology: Topology | null = null
   /** This map and the next three are keyed by node id. */
@@ -120,14 +119,13 @@ export class PathFinder {
   #ownEndpoints: string[] = []
   #relaysUntil = 0
 
-  constructor(options: PathFinderOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.probe())
+  constructor(private readonly deps: PathFinderOptions) {
+    this.#timer = new Timer(deps.clock, () => this.probe())
   }
 
   close(): void {
     this.#timer.close()
-    this.#deps.links.keep(new Set())
+    this.deps.links.keep(new Set())
   }
 
   get hasPairs(): boolean {
@@ -148,7 +146,7 @@ export class PathFinder {
     this.#topology = topology
     this.#observed = observed
     this.#selectPairs()
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     for (const pair of this.#pairs.values()) {
       const { endpoint = null, receivedBytes = 0, sentBytes = 0, lastHandshake = 0 } = observed(pair.peer) ?? {}
       pair.paths.present = endpoint !== null && this.#mayUse(pair.peer, endpoint) ? endpoint : null
@@ -169,7 +167,7 @@ export class PathFinder {
    */
   #selectPairs(): void {
     const topology = this.#topology!
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const isRelay = ({ id }: TunnelPeer) => now < this.#relaysUntil && topology.relays.some((each) => each.id === id)
     const isProbed = (peer: TunnelPeer) =>
       peer.mtu > 0 || (peer.isServer && peer.candidates.length > 0 && (peer.active || isRelay(peer)))
@@ -182,7 +180,7 @@ export class PathFinder {
   }
 
   #newPair(peer: TunnelPeer, now: number): Pair {
-    const traversal = new NatTraversal(initiates(this.#topology!, peer), randomHex(this.#deps.random, 32), now)
+    const traversal = new NatTraversal(initiates(this.#topology!, peer), randomHex(this.deps.random, 32), now)
     const paths = new PairPaths(peer, now)
     const requests = new BindingRequests()
     const own = { recent: 0, carried: 0 }
@@ -192,17 +190,17 @@ export class PathFinder {
 
   /** Sends the probes that are due. Call after `update`, when the device has its peers and the sockets are open. */
   probe(): void {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const pairs = [...this.#pairs.values()]
     this.#watchLegs(pairs, now)
     const isUrgent = ({ paths, trafficUntil }: Pair) => now < trafficUntil || paths.isUrgent(now)
     const costly = pairs.filter((pair) => isUrgent(pair) || pair.paths.isInDoubt(now))
     const slowdown = Math.max(1, costly.length / URGENT_PAIRS_MAX)
     for (const pair of pairs) this.#watchChoice(pair, () => this.#probePair(pair, now, slowdown))
-    this.#deps.links.keep(new Set(pairs.filter(({ linkUntil }) => now < linkUntil).map(({ peer }) => peer.id)))
+    this.deps.links.keep(new Set(pairs.filter(({ linkUntil }) => now < linkUntil).map(({ peer }) => peer.id)))
     this.#followOwnEndpoints(pairs, now)
-    if (this.#deps.fallback && pairs.some((pair) => this.#needsRelays(pair, now))) {
-      if (now >= this.#relaysUntil) this.#deps.onChange()
+    if (this.deps.fallback && pairs.some((pair) => this.#needsRelays(pair, now))) {
+      if (now >= this.#relaysUntil) this.deps.onChange()
       this.#relaysUntil = now + RELAYS_LINGER_MS
     }
     if (pairs.some(isUrgent)) this.#timer.setUnlessPending(PROBE_INTERVAL_MS.fast)
@@ -232,14 +230,14 @@ export class PathFinder {
     if (rank === RANK.passthrough) pair.lastPassthrough = paths.chosen!.endpoint
     pair.traversal.tick(now, rank === RANK.direct)
     const needsLink = paths.isInDoubt(now) || (rank ?? RANK.direct) >= RANK.link || isLinkEndpoint(paths.present ?? "")
-    if (needsLink && peer.isServer && this.#deps.fallback) pair.linkUntil = now + LINK_LINGER_MS
+    if (needsLink && peer.isServer && this.deps.fallback) pair.linkUntil = now + LINK_LINGER_MS
   }
 
   #watchChoice({ paths }: Pair, step: () => void): void {
     const before = paths.endpoint(true)
     const chosen = paths.chosen
     step()
-    if (paths.chosen !== chosen || paths.endpoint(true) !== before) this.#deps.onChange()
+    if (paths.chosen !== chosen || paths.endpoint(true) !== before) this.deps.onChange()
   }
 
   /**
@@ -254,7 +252,7 @@ export class PathFinder {
   }
 
   #candidates(peer: TunnelPeer): string[] {
-    const link = this.#deps.links.endpoint(peer.id, TUNNEL_PORT)
+    const link = this.deps.links.endpoint(peer.id, TUNNEL_PORT)
     const relayed = peer.mtu > 0 ? [...this.#passthroughs(peer), ...this.#relayed(peer, TUNNEL_PORT)] : []
     const others = [...relayed, ...(link === null ? [] : [link])]
     return [...directEndpoints(peer), ...others.filter((endpoint) => this.#mayUse(peer, endpoint))]
@@ -277,17 +275,17 @@ export class PathFinder {
   }
 
   #relayed({ id, tunnel }: TunnelPeer, port: number): string[] {
-    const relays = this.#topology!.relays.filter((relay) => relay.id !== id && relay.id !== this.#deps.nodeId)
+    const relays = this.#topology!.relays.filter((relay) => relay.id !== id && relay.id !== this.deps.nodeId)
     return relays.map(({ slot }) => formatEndpoint(relayedAddress(tunnel.address, slot), port))
   }
 
   #mayUse(peer: TunnelPeer, endpoint: string): boolean {
-    const mayRelay = this.#deps.fallback || needsTraversal(this.#topology!, peer)
+    const mayRelay = this.deps.fallback || needsTraversal(this.#topology!, peer)
     if (passingRelayAt(peer, endpoint)) return mayRelay
     if (endpoint === this.#pairs.get(peer.id)?.lastPassthrough) return false
     if (isRelayed(endpoint)) return mayRelay
     // A peer's own tunnel address is no usable endpoint: WireGuard would send its packets through itself.
-    return isLinkEndpoint(endpoint) ? this.#deps.fallback : !isInTunnelRange(endpoint)
+    return isLinkEndpoint(endpoint) ? this.deps.fallback : !isInTunnelRange(endpoint)
   }
 
   /** Returns the WireGuard peer of the relay through which the endpoint `relayed` leads. */
@@ -305,7 +303,7 @@ export class PathFinder {
     if (probe.kind === "bound") return this.#takeBinding(peer, probe)
     const { target, sentAt } = probe
     const pair = this.#pairs.get(peer.id)
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const tls = isRelayed(source) && isLinkEndpoint(this.#legOf(source)?.endpoint ?? "")
     if (probe.kind === "answer") {
       if (now - sentAt > ANSWER_AGE_MAX_MS) return
@@ -333,13 +331,13 @@ export class PathFinder {
   }
 
   #ask({ peer }: Pick<Pair, "peer">, target: string, ttl?: number): void {
-    this.#send(peer.id, target, { kind: "ask", target, sentAt: Math.floor(this.#deps.clock.monotonic()) }, { ttl })
+    this.#send(peer.id, target, { kind: "ask", target, sentAt: Math.floor(this.deps.clock.monotonic()) }, { ttl })
   }
 
   #send(nodeId: string, endpoint: string, probe: Omit<PathProbe, "from">, options: ProbeOptions): void {
     const secret = this.#sharedSecret(nodeId)
     const bytes = probe.kind === "bind" ? BINDING_REQUEST_BYTES : this.#paddedBytes(nodeId, endpoint)
-    if (secret) this.#deps.send(endpoint, encodeProbe({ ...probe, from: this.#deps.nodeId }, secret, bytes), options)
+    if (secret) this.deps.send(endpoint, encodeProbe({ ...probe, from: this.deps.nodeId }, secret, bytes), options)
   }
 
   /**
@@ -357,7 +355,7 @@ export class PathFinder {
     const probeKey = this.#peers.get(nodeId)?.tunnel.probeKey
     if (probeKey === undefined) return null
     if (this.#secrets.get(nodeId)?.probeKey !== probeKey)
-      this.#secrets.set(nodeId, { probeKey, secret: this.#deps.probeKey.secretWith(probeKey) })
+      this.#secrets.set(nodeId, { probeKey, secret: this.deps.probeKey.secretWith(probeKey) })
     return this.#secrets.get(nodeId)!.secret
   }
 
@@ -371,13 +369,13 @@ export class PathFinder {
   }
 
   #sendBindingRequest(relayId: string, target: string, cookie: string): void {
-    this.#send(relayId, target, { kind: "bind", target, cookie, sentAt: Math.floor(this.#deps.clock.monotonic()) }, {})
+    this.#send(relayId, target, { kind: "bind", target, cookie, sentAt: Math.floor(this.deps.clock.monotonic()) }, {})
   }
 
   /** The answer leaves from the address and port that were asked, since the node's NAT admits no other. */
   async #answerBinding(node: TunnelPeer, request: PathProbe, source: string, local: string): Promise<void> {
     const { target, sentAt } = request
-    const answer = await this.#deps.bindings.take(node, request, source, local)
+    const answer = await this.deps.bindings.take(node, request, source, local)
     const options = { from: local, port: splitEndpoint(target).port }
     if (answer) this.#send(node.id, source, { kind: "bound", target, sentAt, ...answer }, options)
   }
@@ -385,7 +383,7 @@ export class PathFinder {
   #takeBinding(relay: TunnelPeer, { target, sentAt, cookie, isPaired = false }: PathProbe): void {
     const pair = this.#pairs.get(this.#idByPort.get(splitEndpoint(target).port) ?? "")
     if (!pair || passingRelayAt(pair.peer, target)?.id !== relay.id) return
-    if (cookie === undefined || this.#deps.clock.monotonic() - sentAt > ANSWER_AGE_MAX_MS) return
+    if (cookie === undefined || this.deps.clock.monotonic() - sentAt > ANSWER_AGE_MAX_MS) return
     if (pair.requests.takeAnswer(target, { cookie, isPaired })) this.#sendBindingRequest(relay.id, target, cookie)
     else if (isPaired && pair.paths.chosen?.endpoint !== target) this.#ask(pair, target)
   }
@@ -402,7 +400,7 @@ export class PathFinder {
   needsHellos(nodeId: string): boolean {
     const pair = this.#pairs.get(nodeId)
     if (!pair || pair.peer.mtu === 0 || this.#ownEndpoints.length === 0) return false
-    return pair.traversal.isSearching(this.#deps.clock.monotonic())
+    return pair.traversal.isSearching(this.deps.clock.monotonic())
   }
 
   /**
@@ -412,7 +410,7 @@ export class PathFinder {
   makeOffer(nodeId: string, answersOffer = false): Offer | undefined {
     const pair = this.#pairs.get(nodeId)
     if (!pair || (pair.paths.chosenRank === RANK.direct && !answersOffer)) return undefined
-    const offer = pair.traversal.makeOffer(this.#ownEndpoints, this.#deps.clock.monotonic())
+    const offer = pair.traversal.makeOffer(this.#ownEndpoints, this.deps.clock.monotonic())
     for (const target of offer.opened) this.#ask(pair, target, OPENING_TTL)
     return offer
   }
@@ -420,7 +418,7 @@ export class PathFinder {
   takeHello(nodeId: string, { kind, offer }: Hello, bytes: number): void {
     this.countOwnPacket(nodeId, bytes)
     const pair = this.#pairs.get(nodeId)
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     if (pair && kind === "answer") pair.helloAt = now
     if (!pair || !offer) return
     for (const target of pair.traversal.takeOffer(offer, this.#ownEndpoints, now))
@@ -486,7 +484,7 @@ export class PathFinder {
   standbyEndpoint(peer: TunnelPeer): string | null {
     const endpoint = this.chosen(peer.id)?.endpoint ?? this.#observed(peer)?.endpoint
     if (!endpoint) return null
-    if (isLinkEndpoint(endpoint)) return this.#deps.links.endpoint(peer.id, STANDBY_PORT)
+    if (isLinkEndpoint(endpoint)) return this.deps.links.endpoint(peer.id, STANDBY_PORT)
     // A binding serves only the main device's port.
     const passing = this.#topology?.relays.find(({ id }) => id === passingRelayAt(peer, endpoint)?.id)
     if (passing) return formatEndpoint(relayedAddress(peer.tunnel.address, passing.slot), STANDBY_PORT)

@@ -48,7 +48,6 @@ interface Entry {
 const keyOf = (port: number, peerPort: number) => `${port} ${peerPort}`
 
 export class RelayBindings {
-  readonly #deps: RelayBindingsOptions
   readonly #secret: string
   /** The bindings by `keyOf`. Null while this node passes nothing through. */
   #bindings: Map<string, Entry> | null = null
@@ -60,9 +59,8 @@ export class RelayBindings {
   /** Why the kernel has refused the last write, or null. */
   #failure: string | null = null
 
-  constructor(options: RelayBindingsOptions) {
-    this.#deps = options
-    this.#secret = randomHex(options.random, 64)
+  constructor(private readonly deps: RelayBindingsOptions) {
+    this.#secret = randomHex(deps.random, 64)
   }
 
   /** Why the kernel has refused the table. Null if it has not, or if this relay serves fewer than two nodes. */
@@ -84,13 +82,13 @@ export class RelayBindings {
     } catch (error) {
       const why = messageOf(error)
       if (why !== this.#failure)
-        this.#deps.log.warn("cannot pass packets through; the relay encrypts them again", { why })
+        this.deps.log.warn("cannot pass packets through; the relay encrypts them again", { why })
       this.#failure = why
     }
   }
 
   #keep(recheck: boolean, isSynced: boolean): void {
-    const { driver, clock, onRepair } = this.#deps
+    const { driver, clock, onRepair } = this.deps
     const now = clock.monotonic()
     if (this.#bindings === null) {
       const installed = driver.installedBindings()
@@ -115,7 +113,7 @@ export class RelayBindings {
 
   #end(): void {
     if (this.#bindings === null && this.#isWritten) return
-    this.#deps.driver.passThrough(null)
+    this.deps.driver.passThrough(null)
     this.#bindings = null
     this.#isWritten = true
   }
@@ -156,7 +154,7 @@ export class RelayBindings {
     const peerPort = splitEndpoint(request.target).port
     const isServed = this.#topology?.passesThrough && [port, peerPort].every((each) => this.#peerByPort.has(each))
     if (!this.#bindings || !isServed || port === peerPort || !isCandidate(source)) return null
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const cookie = this.#cookie(node, source, now)
     if (request.cookie !== cookie) return { cookie, isPaired: false }
     const binding = { port, peerPort, source: splitEndpoint(source), local }
@@ -167,7 +165,7 @@ export class RelayBindings {
     this.#bindings.set(keyOf(port, peerPort), { binding, renewedAt: now, changedAt: isNew ? now : before!.changedAt })
     if (isNew && this.#counterpart(binding)) {
       this.#isWritten = false
-      await this.#deps.wake()
+      await this.deps.wake()
     }
     return { cookie, isPaired: this.#failure === null && this.#counterpart(binding) !== undefined }
   }

@@ -4,15 +4,13 @@ import type { TunnelSenders } from "../../model/tunnel/senders.ts"
 import type { PassOptions } from "./tunnel.ts"
 
 export class SenderSync {
-  readonly #driver: Pick<TunnelDriver, "filterSenders">
-  readonly #onRepair: (objects: readonly string[]) => void
   /** The filter last written to the kernel. Null means no filter, and undefined that the kernel's state is unknown. */
   #written: TunnelSenders | null | undefined
 
-  constructor(driver: Pick<TunnelDriver, "filterSenders">, onRepair: (objects: readonly string[]) => void) {
-    this.#driver = driver
-    this.#onRepair = onRepair
-  }
+  constructor(
+    private readonly driver: Pick<TunnelDriver, "filterSenders">,
+    private readonly onRepair: (objects: readonly string[]) => void,
+  ) {}
 
   /**
    * Writes the filter. Stale cluster state must not undo a tightened limit, so until `isSynced` a filter left by an
@@ -23,14 +21,14 @@ export class SenderSync {
     if (isSame && !recheck) return
     const keepsPresent = !isSynced && this.#written === undefined
     this.#written = undefined
-    const changed = this.#driver.filterSenders(senders, keepsPresent)
+    const changed = this.driver.filterSenders(senders, keepsPresent)
     if (!keepsPresent || changed.length > 0) this.#written = senders
-    if (isSame) this.#onRepair(changed)
+    if (isSame) this.onRepair(changed)
   }
 
   /** Removes the filter. Call when no peer of the devices is limited to tenants. Errors: tunnel_failed. */
   remove(): void {
-    if (this.#written !== null) this.#driver.filterSenders(null)
+    if (this.#written !== null) this.driver.filterSenders(null)
     this.#written = null
   }
 }

@@ -28,13 +28,10 @@ export interface TunnelSocketsOptions {
 }
 
 export class TunnelSockets {
-  readonly #deps: TunnelSocketsOptions
   #hellos: { address: string; socket: OpenSocket } | null = null
   readonly #probes = new Map<Family, UdpCapture>()
 
-  constructor(options: TunnelSocketsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: TunnelSocketsOptions) {}
 
   /** Opens the sockets that the node needs now. Call when the node's tunnel address is on the device. */
   async ensure({ self }: Topology): Promise<void> {
@@ -43,23 +40,23 @@ export class TunnelSockets {
     for (const family of families) if (!this.#probes.has(family)) this.#probes.set(family, this.#openProbes(family))
     if (!tunnel || tunnel.address === this.#hellos?.address) return
     const socket = await explainPortInUse({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>
-      this.#deps.sockets.bindUdp(tunnel.address, HELLO_PORT, this.#deps.onHello),
+      this.deps.sockets.bindUdp(tunnel.address, HELLO_PORT, this.deps.onHello),
     )
     this.#hellos?.socket.close()
     this.#hellos = { address: tunnel.address, socket }
   }
 
   #openProbes(family: Family): UdpCapture {
-    return this.#deps.sockets.captureUdp({
+    return this.deps.sockets.captureUdp({
       family,
       port: TUNNEL_PORT,
       words: [{ offset: 0, value: PROBE_MAGIC }],
       bufferBytes: PROBE_BUFFER_BYTES,
       onPacket: (payload, { source, sourcePort, destination }) =>
-        this.#deps.onProbe(payload, formatEndpoint(ipText(source), sourcePort), destination && ipText(destination)),
+        this.deps.onProbe(payload, formatEndpoint(ipText(source), sourcePort), destination && ipText(destination)),
       onFailed: (error) => {
         this.#probes.delete(family)
-        this.#deps.log.warn("cannot receive probes of the tunnel's paths, will retry", { why: messageOf(error) })
+        this.deps.log.warn("cannot receive probes of the tunnel's paths, will retry", { why: messageOf(error) })
       },
     })
   }
@@ -67,13 +64,13 @@ export class TunnelSockets {
   sendHello(address: string, payload: Uint8Array, device?: string): void {
     if (!this.#hellos) return
     const from = this.#hellos.address
-    if (!isShortage(this.#deps.sockets.sendUdp(from, address, HELLO_PORT, payload, device)) || device) return
+    if (!isShortage(this.deps.sockets.sendUdp(from, address, HELLO_PORT, payload, device)) || device) return
     this.#probes.get(4)?.send(HELLO_PORT, { from: ipBytes(from), to: ipBytes(address), port: HELLO_PORT, payload })
   }
 
   sendProbe(endpoint: string, payload: Uint8Array, { port: ownPort = TUNNEL_PORT, ...options }: ProbeOptions): void {
     const { address, port } = splitEndpoint(endpoint)
-    if (!isShortage(this.#deps.sockets.sendUdpFromPort(ownPort, address, port, payload, options))) return
+    if (!isShortage(this.deps.sockets.sendUdpFromPort(ownPort, address, port, payload, options))) return
     const datagram = { to: ipBytes(address), port, payload, ttl: options.ttl, mayFragment: true } as const
     const capture = this.#probes.get(familyOf(address))
     // The host may lack the address `from`, as behind NAT.

@@ -33,16 +33,14 @@ export interface TlsLinkDialerOptions {
 }
 
 export class TlsLinkDialer {
-  readonly #deps: TlsLinkDialerOptions
   readonly #retry: Timer
   #retryMs = RETRY_MIN_MS
   #connection: PeerConnection | null = null
   /** Why the last attempt has failed or the last link has ended; null while the link is open. */
   failure: string | null = null
 
-  constructor(options: TlsLinkDialerOptions) {
-    this.#deps = options
-    this.#retry = new Timer(options.clock, () => this.#dial())
+  constructor(private readonly deps: TlsLinkDialerOptions) {
+    this.#retry = new Timer(deps.clock, () => this.#dial())
     void this.#dial()
   }
 
@@ -53,7 +51,7 @@ export class TlsLinkDialer {
 
   async #dial(): Promise<void> {
     try {
-      const connection = await this.#deps.connect({ limits: { keepAliveMs: KEEPALIVE_MS } })
+      const connection = await this.deps.connect({ limits: { keepAliveMs: KEEPALIVE_MS } })
       if (this.#retry.isClosed) connection.close()
       else this.#open(connection)
     } catch (error) {
@@ -62,7 +60,7 @@ export class TlsLinkDialer {
   }
 
   #open(connection: PeerConnection): void {
-    const { clock, attach, log, serverId } = this.#deps
+    const { clock, attach, log, serverId } = this.deps
     const openedAt = clock.monotonic()
     let link: AttachedLink | undefined
     const end = (error = peerClosed(connection.remote.address, "the server ended the link")) => {
@@ -96,7 +94,7 @@ export class TlsLinkDialer {
 
   #failed(error: OvlError): void {
     if (this.#retry.isClosed) return
-    const { log, random, serverId } = this.#deps
+    const { log, random, serverId } = this.deps
     const why = error.message
     if (why !== this.failure) log.info("TLS link is down, will retry", { node: serverId, why })
     this.failure = why

@@ -27,7 +27,6 @@ export interface TlsLinkManagerOptions extends Pick<AgentContext, "nodeId" | "cl
 }
 
 export class TlsLinkManager implements TlsLinks {
-  readonly #deps: TlsLinkManagerOptions
   readonly #wireguardPorts: readonly [number, number]
   readonly #pump = new LinkPump()
   /** The peers that have a link, by node id. `address` is the peer's tunnel address. */
@@ -36,9 +35,8 @@ export class TlsLinkManager implements TlsLinks {
   /** The accepted links by call context, which stays the same object for the life of a connection. */
   readonly #accepted = new WeakMap<CallContext, AttachedLink>()
 
-  constructor(options: TlsLinkManagerOptions) {
-    this.#deps = options
-    this.#wireguardPorts = options.wireguardPorts ?? [TUNNEL_PORT, STANDBY_PORT]
+  constructor(private readonly deps: TlsLinkManagerOptions) {
+    this.#wireguardPorts = deps.wireguardPorts ?? [TUNNEL_PORT, STANDBY_PORT]
   }
 
   keep(serverIds: ReadonlySet<string>): void {
@@ -47,7 +45,7 @@ export class TlsLinkManager implements TlsLinks {
       this.#dialers.delete(id)
       dialer.close()
     }
-    for (const id of serverIds) if (!this.#dialers.has(id) && id !== this.#deps.nodeId) this.#dial(id)
+    for (const id of serverIds) if (!this.#dialers.has(id) && id !== this.deps.nodeId) this.#dial(id)
   }
 
   endpoint(nodeId: string, port: number): string | null {
@@ -76,7 +74,7 @@ export class TlsLinkManager implements TlsLinks {
   /** Accepts a link that another node requests with LINK_METHOD. Errors: tunnel_failed, peer_busy. */
   accept(context: CallContext, publisher: Publisher): void {
     const nodeId = context.peer?.nodeId ?? ""
-    const { peersMax = LINKED_PEERS_MAX } = this.#deps
+    const { peersMax = LINKED_PEERS_MAX } = this.deps
     if (!this.#peers.has(nodeId) && this.#peers.size >= peersMax)
       throw peerBusy(`the server has reached its limit of ${peersMax} TLS links`)
     const link = this.#attach(nodeId, "peer", publisher)
@@ -96,7 +94,7 @@ export class TlsLinkManager implements TlsLinks {
   }
 
   measures(): Measure[] {
-    if (!this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.tunnel) return []
+    if (!this.deps.clusterState.nodes.get(this.deps.nodeId)?.tunnel) return []
     const { sentBytes, receivedBytes, droppedPackets } = this.#pump.counters
     const links = this.#peers.values().reduce((sum, { peer }) => sum + peer.links.size, 0)
     return [
@@ -110,10 +108,10 @@ export class TlsLinkManager implements TlsLinks {
   #dial(serverId: string): void {
     const connect = async (options: Pick<ConnectOptions, "limits">) => {
       this.#addressOf(serverId)
-      return this.#deps.connectServer(serverId, options)
+      return this.deps.connectServer(serverId, options)
     }
     const attach = (carrier: LinkCarrier) => this.#attach(serverId, "self", carrier)
-    this.#dialers.set(serverId, new TlsLinkDialer({ ...this.#deps, serverId, connect, attach }))
+    this.#dialers.set(serverId, new TlsLinkDialer({ ...this.deps, serverId, connect, attach }))
   }
 
   /** Adds a link to a peer. The peer's loopback sockets are opened with its first link and closed with its last. */
@@ -140,11 +138,11 @@ export class TlsLinkManager implements TlsLinks {
     const ports = { socketPorts: LINK_PORTS, wireguardPorts: this.#wireguardPorts }
     const loopback = linkAddress(address)
     try {
-      const peer = new LinkedPeer({ ...ports, address: ipBytes(loopback), pump: this.#pump, clock: this.#deps.clock })
+      const peer = new LinkedPeer({ ...ports, address: ipBytes(loopback), pump: this.#pump, clock: this.deps.clock })
       this.#peers.set(nodeId, { address, peer })
       return peer
     } catch (cause) {
-      const message = `${this.#nameOf(this.#deps.nodeId)} cannot open a UDP socket on ${loopback}: ${messageOf(cause)}`
+      const message = `${this.#nameOf(this.deps.nodeId)} cannot open a UDP socket on ${loopback}: ${messageOf(cause)}`
       throw new OvlError("tunnel_failed", message, { hint: "check that its interface lo is up", cause })
     }
   }
@@ -158,8 +156,8 @@ export class TlsLinkManager implements TlsLinks {
 
   /** Returns the peer's tunnel address, or an error unless both nodes are in the cluster and have a tunnel. */
   #addressOrRefusal(nodeId: string): string | OvlError {
-    const { nodes } = this.#deps.clusterState
-    for (const id of [nodeId, this.#deps.nodeId]) {
+    const { nodes } = this.deps.clusterState
+    for (const id of [nodeId, this.deps.nodeId]) {
       const node = nodes.get(id)
       if (node?.state !== "member") return refusal(`${this.#nameOf(id)} is not a node of the cluster`)
       if (!node.tunnel) return refusal(`${node.name} has no WireGuard tunnel`)
@@ -168,7 +166,7 @@ export class TlsLinkManager implements TlsLinks {
   }
 
   #nameOf(nodeId: string): string {
-    return this.#deps.clusterState.nodes.get(nodeId)?.name ?? `node ${nodeId}`
+    return this.deps.clusterState.nodes.get(nodeId)?.name ?? `node ${nodeId}`
   }
 }
 

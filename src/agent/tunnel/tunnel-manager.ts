@@ -72,7 +72,6 @@ export interface TunnelManagerOptions
 }
 
 export class TunnelManager {
-  readonly #deps: TunnelManagerOptions
   readonly #loop: PassLoop
   readonly #outages: Outages
   readonly #senders: SenderSync
@@ -103,12 +102,11 @@ export class TunnelManager {
   /** Called after each complete reconcile with a current cluster state. */
   onReconciled: () => void = () => {}
 
-  constructor(options: TunnelManagerOptions) {
-    this.#deps = options
-    this.#outages = new Outages(options.askDaemons, options.clock)
-    this.#senders = new SenderSync(options.kernel.tunnel, (objects) => this.#repaired(objects))
-    this.#loop = new PassLoop(options.clock, () => this.#pass().catch((error) => this.#failed(error)))
-    this.#trialEnd = new Timer(options.clock, () => this.#endTrial([...this.#tried]))
+  constructor(private readonly deps: TunnelManagerOptions) {
+    this.#outages = new Outages(deps.askDaemons, deps.clock)
+    this.#senders = new SenderSync(deps.kernel.tunnel, (objects) => this.#repaired(objects))
+    this.#loop = new PassLoop(deps.clock, () => this.#pass().catch((error) => this.#failed(error)))
+    this.#trialEnd = new Timer(deps.clock, () => this.#endTrial([...this.#tried]))
   }
 
   /** Stops the tunnel's timers and sockets. The WireGuard devices stay in the kernel. */
@@ -125,7 +123,7 @@ export class TunnelManager {
    * grew first would be refused a large packet, and its kernel would keep the smaller size for ten minutes.
    */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     this.hasNewLimits = false
     const isSamePresence = clusterState.presenceVersion === this.#presenceVersion
     if (!snapshot && isSamePresence && changes.every(({ type }) => type === "endpoint")) return
@@ -135,11 +133,11 @@ export class TunnelManager {
   }
 
   #followUse(): void {
-    this.#isUsed = this.#tried.size > 0 || clusterUsesTunnel(this.#deps.clusterState)
+    this.#isUsed = this.#tried.size > 0 || clusterUsesTunnel(this.deps.clusterState)
   }
 
   #followTopology(isNodeChange = false): void {
-    const { clusterState, identity } = this.#deps
+    const { clusterState, identity } = this.deps
     const topology = this.#isUsed ? topologyOf(clusterState, identity.nodeId, this.#tried) : null
     if (Bun.deepEquals(topology, this.#topology)) return
     this.hasNewLimits = isNodeChange && !Bun.deepEquals(topology?.senders?.limited, this.#topology?.senders?.limited)
@@ -190,7 +188,7 @@ export class TunnelManager {
    * share a network. The wait includes the start of a tunnel at either end. Never rejects.
    */
   async reachesDirectly(nodeId: string): Promise<boolean> {
-    const { clock } = this.#deps
+    const { clock } = this.deps
     await this.prepare([])
     const start = clock.monotonic()
     const isAnswered = () => (this.#tunnel?.directAnswerAt(nodeId) ?? Number.NEGATIVE_INFINITY) >= start
@@ -202,18 +200,18 @@ export class TunnelManager {
   }
 
   hasWireguard(): boolean {
-    return this.#applied !== null || this.#deps.kernel.tunnel.implementation() !== null
+    return this.#applied !== null || this.deps.kernel.tunnel.implementation() !== null
   }
 
   /** Throws wireguard_missing if the host has no WireGuard implementation, and not_root if it cannot use it. */
   requireWireguard(what: string): void {
     if (!this.hasWireguard()) throw wireguardMissing(what)
-    this.#deps.kernel.tunnel.refuseClosedTun?.(what)
+    this.deps.kernel.tunnel.refuseClosedTun?.(what)
   }
 
   /** Answers the request `tryTunnel`. The networks' frames keep their path, and the sessions carry only hellos. */
   async tryTunnel({ networkIds, stage }: RequestParams<"tryTunnel">): Promise<RequestAnswer<"tryTunnel">> {
-    const published = this.#deps.clusterState.publishedNetworks()
+    const published = this.deps.clusterState.publishedNetworks()
     const ids = networkIds.some((id) => published.has(id))
       ? [...networkIds, transitOf({ secure: false }).id]
       : networkIds
@@ -246,7 +244,7 @@ export class TunnelManager {
 
   /** Resolves when this node can have endpoints on the networks. Errors: wireguard_missing, tunnel_failed. */
   async prepare(networkIds: readonly string[]): Promise<void> {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     const self = this.#topology?.self
     const isReady = () => this.#failure === null && this.#applied?.self.tunnel != null
     if (isReady()) return
@@ -273,7 +271,7 @@ export class TunnelManager {
    */
   async awaitHandshakes(networkIds: readonly string[]): Promise<string[]> {
     if (this.#topology === null) return []
-    const nodes = new Set(networkIds.flatMap((id) => [...this.#deps.clusterState.nodesOf(id)]))
+    const nodes = new Set(networkIds.flatMap((id) => [...this.deps.clusterState.nodesOf(id)]))
     const isAwaited = (status: PeerStatus) => nodes.has(status.peer.id) && !status.peer.isBypassed && isSettling(status)
     const isConnecting = () => this.#applied !== this.#topology || this.#statuses().some(isAwaited)
     await this.#runUntil(() => this.#failure !== null || !isConnecting(), HANDSHAKE_WAIT_MS)
@@ -298,7 +296,7 @@ export class TunnelManager {
 
   /** Returns the names of the live, awaited nodes that need a session and lack it. */
   #unconnectedNodes(networkIds: readonly string[], isAwaited: (node: NodeRecord) => boolean): string[] {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     const self = this.#topology?.self
     if (!self) return []
     const connected = new Set(this.#statuses().flatMap((each) => (isConnected(each) ? each.peer.id : [])))
@@ -318,7 +316,7 @@ export class TunnelManager {
   }
 
   async #pollUntil(holds: () => boolean, timeoutMs: number, beforePause: () => void): Promise<void> {
-    const { clock } = this.#deps
+    const { clock } = this.deps
     const end = clock.monotonic() + timeoutMs
     while (!holds() && clock.monotonic() < end) {
       beforePause()
@@ -369,7 +367,7 @@ export class TunnelManager {
   }
 
   async #pass(): Promise<number | null> {
-    const { clock } = this.#deps
+    const { clock } = this.deps
     const topology = this.#topology
     const isSynced = this.#isSynced
     if (topology === null) return isSynced && !this.#isUsed ? this.#remove() : null
@@ -403,8 +401,8 @@ export class TunnelManager {
 
   #openTunnel(): Tunnel {
     this.#tunnel ??= new Tunnel({
-      ...this.#deps,
-      nodeId: this.#deps.identity.nodeId,
+      ...this.deps,
+      nodeId: this.deps.identity.nodeId,
       onRepair: (objects) => this.#repaired(objects),
       onPeers: ({ senders }) => {
         if (senders === null && this.#topology?.senders === null) this.#senders.remove()
@@ -420,15 +418,15 @@ export class TunnelManager {
   }
 
   #contain(): void {
-    setMark(this.#deps.dataDir, this.#deps.identity, "tunnel", true)
-    const written = this.#deps.kernel.tunnel.contain()
+    setMark(this.deps.dataDir, this.deps.identity, "tunnel", true)
+    const written = this.deps.kernel.tunnel.contain()
     if (this.#isContained) this.#repaired(written)
     this.#isContained = true
   }
 
   /** Removes the tunnel. The `tunnel` mark in the identity file is cleared last: it also means unfinished cleanup. */
   async #remove(): Promise<number | null> {
-    const { identity, dataDir, clusterState, kernel, dataplane } = this.#deps
+    const { identity, dataDir, clusterState, kernel, dataplane } = this.deps
     const isRecorded = clusterState.nodes.get(identity.nodeId)?.tunnel != null
     if (!hasMark(identity, "tunnel") && !isRecorded) return null
     this.#tunnel?.close()
@@ -451,12 +449,12 @@ export class TunnelManager {
    * reconcile retries after a failure.
    */
   #report(facts: TunnelFacts | null): void {
-    const { clusterState, cluster, identity } = this.#deps
+    const { clusterState, cluster, identity } = this.deps
     const record = clusterState.nodes.get(identity.nodeId)?.tunnel
     if (this.#isReporting || (facts && Bun.deepEquals(record, { ...record, ...facts }))) return
     this.#isReporting = true
     // Peers must not learn a key that a crash would lose.
-    void this.#deps.stateFiles
+    void this.deps.stateFiles
       .commit()
       .then(() => cluster.updateTunnel({ id: identity.nodeId, facts }))
       .then(() => null, asOvlError)
@@ -469,7 +467,7 @@ export class TunnelManager {
   #failed(thrown: unknown): number {
     const error = asOvlError(thrown)
     if (error.message !== this.#failure?.message)
-      this.#deps.log.warn("tunnel is not up, will retry", { why: error.message })
+      this.deps.log.warn("tunnel is not up, will retry", { why: error.message })
     this.#failure = error
     this.#recheckAt = 0
     return this.#backOff()
@@ -483,6 +481,6 @@ export class TunnelManager {
 
   #repaired(objects: readonly string[]): void {
     const findings = objects.map((object) => ({ object, expected: "as ovl made it", found: "missing or changed" }))
-    emitRepairEvents({ findings, plan: "" }, this.#deps.events)
+    emitRepairEvents({ findings, plan: "" }, this.deps.events)
   }
 }

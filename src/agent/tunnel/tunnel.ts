@@ -71,7 +71,6 @@ function newHistory(now: number): SessionHistory {
 }
 
 export class Tunnel {
-  readonly #deps: TunnelOptions
   readonly #keys: KeyFile
   readonly #main: DeviceSync
   readonly #standby: DeviceSync
@@ -87,30 +86,29 @@ export class Tunnel {
   /** The session history of each peer, by node id. */
   #history = new Map<string, SessionHistory>()
 
-  constructor(options: TunnelOptions) {
-    this.#deps = options
-    this.#keys = new KeyFile(options.stateFiles)
-    const main = new DeviceSync({ ...options, name: TUNNEL_DEVICE, port: TUNNEL_PORT })
-    const standby = new DeviceSync({ ...options, name: STANDBY_DEVICE, port: STANDBY_PORT })
+  constructor(private readonly deps: TunnelOptions) {
+    this.#keys = new KeyFile(deps.stateFiles)
+    const main = new DeviceSync({ ...deps, name: TUNNEL_DEVICE, port: TUNNEL_PORT })
+    const standby = new DeviceSync({ ...deps, name: STANDBY_DEVICE, port: STANDBY_PORT })
     const sockets = new TunnelSockets({
       onHello: (bytes, address) => this.#hellos.receive(bytes, address),
       onProbe: (...packet) => this.#finder.receive(...packet),
-      sockets: options.kernel.sockets,
-      log: options.log,
+      sockets: deps.kernel.sockets,
+      log: deps.log,
     })
-    const probeKey = new ProbeKey(options.identity.keyPem)
-    this.#bindings = new RelayBindings({ ...options, driver: options.kernel.tunnel })
+    const probeKey = new ProbeKey(deps.identity.keyPem)
+    this.#bindings = new RelayBindings({ ...deps, driver: deps.kernel.tunnel })
     const finder = new PathFinder({
-      ...options,
+      ...deps,
       bindings: this.#bindings,
       probeKey,
       send: sockets.sendProbe.bind(sockets),
-      onChange: () => void options.wake(),
+      onChange: () => void deps.wake(),
     })
     const isOnStandby = (nodeId: string): boolean => this.#rotation.isOnStandby(nodeId)
-    const hellos = new HelloExchange({ ...options, main, finder, isOnStandby, send: sockets.sendHello.bind(sockets) })
+    const hellos = new HelloExchange({ ...deps, main, finder, isOnStandby, send: sockets.sendHello.bind(sockets) })
     const standbyEndpoint = finder.standbyEndpoint.bind(finder)
-    this.#rotation = new KeyRotation({ ...options, keys: this.#keys, main, standby, standbyEndpoint, hellos })
+    this.#rotation = new KeyRotation({ ...deps, keys: this.#keys, main, standby, standbyEndpoint, hellos })
     this.#hellos = hellos
     this.#probeKey = probeKey
     this.#main = main
@@ -123,7 +121,7 @@ export class Tunnel {
   close(): void {
     this.#finder.close()
     this.#sockets.close()
-    this.#deps.dataplane.segments.follow({ nodeIds: [], mtu: 0 })
+    this.deps.dataplane.segments.follow({ nodeIds: [], mtu: 0 })
   }
 
   /**
@@ -142,7 +140,7 @@ export class Tunnel {
     const hasMoved = recheck && (topology.self.nat === true || topology.self.address !== this.#address)
     if (recheck) this.#address = topology.self.address
     if (isSynced || main.peers.size === 0) await main.syncPeers(privateKey, this.#desiredPeers(topology), hasMoved)
-    if (isSynced) this.#deps.onPeers(topology)
+    if (isSynced) this.deps.onPeers(topology)
     this.#bindings.sync(topology, { recheck, isSynced })
     this.#limitSegments(topology)
     // Sockets are opened after the peers are written, so that a port in use cannot keep a removed node's key in force.
@@ -160,7 +158,7 @@ export class Tunnel {
    * until the rotation ends, also through a restart of the daemon, which then has no history.
    */
   #withRotatingLegs(topology: Topology): Topology {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     return withRotatingLegs(topology, ({ id, tunnel }) => {
       const history = this.#history.get(id)
       if (!history || this.#standby.peers.has(tunnel.nextKey ?? tunnel.publicKey)) return true
@@ -172,7 +170,7 @@ export class Tunnel {
 
   #limitSegments(topology: Topology): void {
     const nested = topology.peers.filter((peer) => peer.mtu > 0 && isRelayed(this.#present(peer)?.endpoint ?? ""))
-    this.#deps.dataplane.segments.follow({ nodeIds: nested.map(({ id }) => id), mtu: nestedMtu(topology, nested) })
+    this.deps.dataplane.segments.follow({ nodeIds: nested.map(({ id }) => id), mtu: nestedMtu(topology, nested) })
   }
 
   countOwnPacket(nodeId: string, bytes: number): void {
@@ -230,7 +228,7 @@ export class Tunnel {
   }
 
   #recordSessions({ peers }: Topology): void {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     const before = this.#history
     this.#history = new Map()
     for (const { id, active, tunnel } of peers) {
@@ -250,14 +248,14 @@ export class Tunnel {
 
   /** Returns each peer's status. This method and the following methods expect the topology of the last reconcile. */
   statuses({ peers }: Topology): PeerStatus[] {
-    const now = this.#deps.clock.monotonic()
+    const now = this.deps.clock.monotonic()
     return peers.map((peer) => {
       const { waitingSince = now, handshakes = 0, inUseUntil = 0 } = this.#history.get(peer.id) ?? {}
       const observed = this.#main.peers.get(peer.tunnel.publicKey) ?? newObservedPeer(peer.tunnel.publicKey)
       // While the standby device carries the traffic, the main device's session and hellos say nothing of the path.
       const isCarried = this.#rotation.isOnStandby(peer.id) && now < inUseUntil
       const waitedMs = waitingSince === null || isCarried ? null : now - waitingSince
-      const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.#deps.links.failure(peer.id) }
+      const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.deps.links.failure(peer.id) }
       const hellos = {
         loss: isCarried ? null : this.#hellos.loss(peer.id),
         passesFullSize: this.#hellos.passesFullSize(peer.id),
@@ -299,7 +297,7 @@ export class Tunnel {
         hint: "if the kernel lacks a module, run `modprobe nft_dup_ipv4`; ovl retries automatically",
       },
       {
-        why: this.#deps.dataplane.segments.failure,
+        why: this.deps.dataplane.segments.failure,
         effect: "full-size TCP segments pass the relay in two fragments",
         hint: `open the relay's UDP ports ${PASSTHROUGH_PORTS.join(" to ")}, or run Linux 5.12 or later on this host`,
       },

@@ -34,7 +34,6 @@ export interface HostRangesOptions extends Pick<AgentContext, "nodeId" | "cluste
 }
 
 export class HostRanges {
-  readonly #deps: HostRangesOptions
   readonly #job = new Job(() => this.#report())
   readonly #periodic: Timer
   readonly #soon: Timer
@@ -43,11 +42,10 @@ export class HostRanges {
   #reusedUntil = 0
   #reported: AddressRange[] | null = null
 
-  constructor(options: HostRangesOptions) {
-    this.#deps = options
-    this.#periodic = new Timer(options.clock, this.#job.run)
-    this.#soon = new Timer(options.clock, this.#job.run)
-    options.requests.handle("reportRanges", async () => {
+  constructor(private readonly deps: HostRangesOptions) {
+    this.#periodic = new Timer(deps.clock, this.#job.run)
+    this.#soon = new Timer(deps.clock, this.#job.run)
+    deps.requests.handle("reportRanges", async () => {
       // The notification of a route that was added a moment ago may not have been read yet.
       this.#mayRoutesDiffer = true
       await this.#job.run()
@@ -72,14 +70,14 @@ export class HostRanges {
   }
 
   mayHaveChanged(): void {
-    const { clock } = this.#deps
+    const { clock } = this.deps
     this.#mayRoutesDiffer = true
     const reuseMs = Math.max(0, this.#reusedUntil - clock.monotonic())
     this.#soon.setUnlessPending(aligned(clock, reuseMs + CHANGE_DELAY_MS))
   }
 
   async read(): Promise<AddressRange[]> {
-    const { kernel, clock, reservedSubnets } = this.#deps
+    const { kernel, clock, reservedSubnets } = this.deps
     const reserved = await reservedSubnets()
     const start = clock.monotonic()
     if (this.#mayRoutesDiffer && start >= this.#reusedUntil) {
@@ -97,7 +95,7 @@ export class HostRanges {
    * request counts towards the limits of `share`. Call before a subnet is chosen. Never rejects.
    */
   async refresh({ tenant, share = ADMINISTRATORS }: { tenant?: string; share?: string } = {}): Promise<void> {
-    const { nodeId, clusterState, requests, clock } = this.#deps
+    const { nodeId, clusterState, requests, clock } = this.deps
     const { nodes } = clusterState
     const candidates = nodes.size <= ASKED_NODES_MAX ? [...nodes.keys()] : [nodeId]
     const nodeIds = candidates.filter((id) => tenant === undefined || mayServe(nodes.get(id) ?? {}, tenant))
@@ -106,7 +104,7 @@ export class HostRanges {
   }
 
   async #report(): Promise<void> {
-    const { nodeId: id, clusterState, cluster, log } = this.#deps
+    const { nodeId: id, clusterState, cluster, log } = this.deps
     if (!clusterState.nodes.has(id)) return
     try {
       const ranges = await this.read()

@@ -25,7 +25,6 @@ export interface MtuMonitorOptions extends Pick<AgentContext, "nodeId" | "cluste
 }
 
 export class MtuMonitor {
-  readonly #deps: MtuMonitorOptions
   /** The last known MTU of the path to each node, by node id. */
   readonly #paths = new Map<string, PathMtu>()
   /** The index of the node whose path is checked next. */
@@ -35,9 +34,8 @@ export class MtuMonitor {
   #reporting = false
   readonly #timer: Timer
 
-  constructor(options: MtuMonitorOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#turn())
+  constructor(private readonly deps: MtuMonitorOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#turn())
   }
 
   /** Checks the MTU now, and from then on at intervals. */
@@ -56,7 +54,7 @@ export class MtuMonitor {
 
   /** Returns a problem for each path on which a router has refused packets of the size that this host sends. */
   problems(): Problem[] {
-    const { clusterState } = this.#deps
+    const { clusterState } = this.deps
     return [...this.#paths].flatMap(([id, { mtu, refused }]): Problem[] => {
       const node = clusterState.nodes.get(id)
       if (refused === null || refused >= mtu || node?.state !== "member") return []
@@ -73,13 +71,13 @@ export class MtuMonitor {
     try {
       this.#check()
     } catch (error) {
-      this.#deps.log.warn("cannot check the underlay's MTU", { why: asOvlError(error).message })
+      this.deps.log.warn("cannot check the underlay's MTU", { why: asOvlError(error).message })
     }
-    this.#timer.set(aligned(this.#deps.clock, MTU_CHECK_INTERVAL_MS))
+    this.#timer.set(aligned(this.deps.clock, MTU_CHECK_INTERVAL_MS))
   }
 
   #check(): void {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const self = clusterState.nodes.get(nodeId)
     if (self?.state !== "member") return
     const family = familyOf(self.address)
@@ -98,7 +96,7 @@ export class MtuMonitor {
     const count = Math.min(others.length, PATHS_PER_CHECK_MAX)
     for (let checked = 0; checked < count; checked++) {
       const node = others[this.#next++ % others.length]!
-      const path = this.#deps.kernel.pathMtu(self.address, node.address)
+      const path = this.deps.kernel.pathMtu(self.address, node.address)
       // Without a route, keep the last known MTU.
       if (path !== null) this.#paths.set(node.id, path)
     }
@@ -112,8 +110,7 @@ export class MtuMonitor {
     if (mtus.length > 0) return Math.min(...mtus, MTU_MAX_BYTES)
     if (others > 0) return null
     const { address } = self
-    if (this.#own?.address !== address)
-      this.#own = { address, mtu: underlayMtu(this.#deps.kernel.hostFacts(), address) }
+    if (this.#own?.address !== address) this.#own = { address, mtu: underlayMtu(this.deps.kernel.hostFacts(), address) }
     return this.#own.mtu === null ? null : Math.min(this.#own.mtu, MTU_MAX_BYTES)
   }
 
@@ -121,7 +118,7 @@ export class MtuMonitor {
   #report(mtu: number): void {
     if (this.#reporting) return
     this.#reporting = true
-    const { cluster, nodeId, log } = this.#deps
+    const { cluster, nodeId, log } = this.deps
     cluster
       .updateNode({ id: nodeId, facts: { underlayMtu: mtu } })
       .then(() => log.info("the underlay's MTU has changed", { mtu }))

@@ -20,15 +20,13 @@ export interface RouteSourceMonitorOptions extends Pick<AgentContext, "nodeId" |
 }
 
 export class RouteSourceMonitor {
-  readonly #deps: RouteSourceMonitorOptions
   readonly #timer: Timer
   #problem: Problem | null = null
   /** The addresses and route sources from which the problem was last derived, and the end of its validity. */
   #checked = { inputs: "", until: 0 }
 
-  constructor(options: RouteSourceMonitorOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => void this.#check())
+  constructor(private readonly deps: RouteSourceMonitorOptions) {
+    this.#timer = new Timer(deps.clock, () => void this.#check())
   }
 
   clusterStateSynced(): void {
@@ -44,7 +42,7 @@ export class RouteSourceMonitor {
   }
 
   async #check(): Promise<void> {
-    const { clock, log } = this.#deps
+    const { clock, log } = this.deps
     try {
       const problem = await this.#findProblem()
       if (problem && !this.#problem) log.warn(problem.message, { code: problem.code, hint: problem.hint })
@@ -56,7 +54,7 @@ export class RouteSourceMonitor {
   }
 
   async #findProblem(): Promise<Problem | null> {
-    const { nodeId, clusterState, kernel, clock } = this.#deps
+    const { nodeId, clusterState, kernel, clock } = this.deps
     const own = clusterState.nodes.get(nodeId)?.address
     if (own === undefined) return null
     const servers = [...clusterState.nodes.values()].flatMap(({ id, name, state, address, peerAddress }) =>

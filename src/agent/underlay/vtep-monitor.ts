@@ -36,7 +36,6 @@ export interface VtepMonitorOptions extends Pick<AgentContext, "clock" | "log"> 
 }
 
 export class VtepMonitor {
-  readonly #deps: VtepMonitorOptions
   #address: string
   /** The device that has the address, or had it last. Undefined if no address was ever seen. */
   #underlay: UnderlayDevice | undefined
@@ -48,12 +47,11 @@ export class VtepMonitor {
   #reporting = false
   readonly #timer: Timer
 
-  constructor(options: VtepMonitorOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.check())
-    this.#address = options.address
-    this.#underlay = options.underlayDevice.load()
-    this.#ownFamily = familyOf(options.address)
+  constructor(private readonly deps: VtepMonitorOptions) {
+    this.#timer = new Timer(deps.clock, () => this.check())
+    this.#address = deps.address
+    this.#underlay = deps.underlayDevice.load()
+    this.#ownFamily = familyOf(deps.address)
   }
 
   start(): void {
@@ -81,9 +79,9 @@ export class VtepMonitor {
     if (this.#timer.isClosed) return
     let facts: HostFacts
     try {
-      facts = this.#deps.kernel.hostFacts()
+      facts = this.deps.kernel.hostFacts()
     } catch (error) {
-      this.#deps.log.warn("cannot read this host's addresses", { why: asOvlError(error).message })
+      this.deps.log.warn("cannot read this host's addresses", { why: asOvlError(error).message })
       return this.#timer.set(VTEP_RETRY_MS)
     }
     const preferred = this.#preferredAddress(facts)
@@ -91,7 +89,7 @@ export class VtepMonitor {
     const device = deviceWithAddress(facts, this.#address)
     if (device === null) return this.#addressMissing(facts)
     if (this.#missingSince !== null)
-      this.#deps.log.info("this node's address is available", { address: this.#address, device })
+      this.deps.log.info("this node's address is available", { address: this.#address, device })
     this.#noteDevice(facts, device)
     this.#missingSince = null
     this.#report()
@@ -104,7 +102,7 @@ export class VtepMonitor {
   /** Judges the device once for each address, so that a default route that moves later changes nothing. */
   #noteDevice(facts: HostFacts, device: string): void {
     if (this.#underlay?.address === this.#address && this.#underlay.device === device) return
-    const { advertise, underlayDevice, log } = this.#deps
+    const { advertise, underlayDevice, log } = this.deps
     this.#underlay = describeDevice(facts, this.#address, device, advertise !== null)
     try {
       underlayDevice.save(this.#underlay)
@@ -118,7 +116,7 @@ export class VtepMonitor {
    * node's original family when that family is back.
    */
   #preferredAddress(facts: HostFacts): string | null {
-    const { advertise } = this.#deps
+    const { advertise } = this.deps
     if (advertise !== null) return deviceWithAddress(facts, advertise) === null ? null : advertise
     if (familyOf(this.#address) === this.#ownFamily) return null
     return replacementAddress(facts, this.#ownFamily, this.#underlay)
@@ -129,10 +127,10 @@ export class VtepMonitor {
    * before it adds the new address.
    */
   #addressMissing(facts: HostFacts): void {
-    const { advertise, canUseFamily, clock } = this.#deps
+    const { advertise, canUseFamily, clock } = this.deps
     if (this.#missingSince === null) {
       this.#missingSince = clock.monotonic()
-      this.#deps.log.warn("this node's address is missing on this host", { address: this.#address })
+      this.deps.log.warn("this node's address is missing on this host", { address: this.#address })
       return this.#timer.set(VTEP_SETTLE_MS)
     }
     const family = familyOf(this.#address)
@@ -147,23 +145,23 @@ export class VtepMonitor {
   }
 
   #changeAddress(address: string): void {
-    this.#deps.log.info("this node's address has changed", { before: this.#address, address })
+    this.deps.log.info("this node's address has changed", { before: this.#address, address })
     this.#address = address
     this.#reported = false
-    this.#deps.onRenumbered()
+    this.deps.onRenumbered()
   }
 
   #report(): void {
     if (this.#reported || this.#reporting) return
     const address = this.#address
     this.#reporting = true
-    this.#deps
+    this.deps
       .report(address)
       .then(() => {
         this.#reported = address === this.#address
       })
       .catch((error) =>
-        this.#deps.log.warn("cannot report this node's address, will retry", { why: asOvlError(error).message }),
+        this.deps.log.warn("cannot report this node's address, will retry", { why: asOvlError(error).message }),
       )
       .finally(() => {
         this.#reporting = false

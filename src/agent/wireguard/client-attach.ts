@@ -61,19 +61,16 @@ type NamedSpec = AttachSpec & { name: string }
 type KnownConfig = Partial<ServerConfig> & Pick<ServerConfig, "networkId" | "privateKey">
 
 export class ClientAttach {
-  readonly #deps: ClientAttachOptions
   readonly #queue = new KeyedQueue()
 
-  constructor(options: ClientAttachOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: ClientAttachOptions) {}
 
   /**
    * Attaches a WireGuard client. Errors: options_conflict, wireguard_missing, wireguard_differs, wireguard_key_taken,
    * wireguard_full, wireguard_failed, port_taken, and the errors of `EndpointManager.attach`.
    */
   async attach(client: ClientSpec, request: AttachSpec): Promise<EndpointRecord> {
-    const { clusterState, kernel, clientNamespaces, configs } = this.#deps
+    const { clusterState, kernel, clientNamespaces, configs } = this.deps
     const network = clusterState.get("networks", request.network)
     const spec = checkSpec(request, network)
     checkMtu(client, network)
@@ -86,21 +83,21 @@ export class ClientAttach {
       }),
     )
     // The next backup must have the node's key, and a reboot without a server must not bring a former client key back.
-    await Promise.all([configs.copied(), this.#deps.saveClusterState()])
+    await Promise.all([configs.copied(), this.deps.saveClusterState()])
     return endpoint
   }
 
   /** Returns warnings about the other clients of a client's network, and none for any other kind of endpoint. */
   attachProblems(endpoint: EndpointRecord): Problem[] {
     if (!isWireguardClient(endpoint)) return []
-    const { clientNamespaces, clusterState } = this.#deps
+    const { clientNamespaces, clusterState } = this.deps
     const { networkId } = endpoint
     return otherEndpoints(endpoint, clientNamespaces.clientsOn(networkId), clusterState.nameOf("networks", networkId))
   }
 
   /** Returns the client of this name. An expired client that is not removed yet is detached instead. */
   async #findUnexpired(networkId: string, name: string): Promise<EndpointRecord | undefined> {
-    const { clientNamespaces, endpoints, clock } = this.#deps
+    const { clientNamespaces, endpoints, clock } = this.deps
     const found = clientNamespaces.clientsOn(networkId).find((each) => isOfWorkload(each, name))
     if (!found || clock.now() < expiryOf(found)) return found
     await endpoints.detach(found.id)
@@ -108,7 +105,7 @@ export class ClientAttach {
   }
 
   async #create(network: NetworkRecord, client: ClientSpec, spec: NamedSpec): Promise<EndpointRecord> {
-    const { endpoints, clientNamespaces, configs } = this.#deps
+    const { endpoints, clientNamespaces, configs } = this.deps
     const known = await configs.recover(network.id)
     const others = clientNamespaces.clientsOn(network.id)
     if (others.length >= CLIENTS_MAX) throw tooManyClients(network)
@@ -141,7 +138,7 @@ export class ClientAttach {
 
   /** Repeats the attach of an existing client, which keeps its addresses and whatever the request leaves out. */
   async #update(endpoint: EndpointRecord, client: ClientSpec, spec: NamedSpec): Promise<EndpointRecord> {
-    const { cluster, replica, endpoints, configs, clientNamespaces } = this.#deps
+    const { cluster, replica, endpoints, configs, clientNamespaces } = this.deps
     const { id, name, networkId } = endpoint
     const differing = differingOption(endpoint, client, spec)
     if (differing) throw clientDiffers(name, differing)
@@ -168,13 +165,13 @@ export class ClientAttach {
 
   /** Saves the config, and brings the network's device in step with the config and the clients. */
   async #serve(config: ServerConfig): Promise<void> {
-    this.#deps.configs.set(config)
-    const failure = await this.#deps.clientNamespaces.sync(config.networkId)
+    this.deps.configs.set(config)
+    const failure = await this.deps.clientNamespaces.sync(config.networkId)
     if (failure) throw failure
   }
 
   get #node(): NodeRecord {
-    return this.#deps.clusterState.get("nodes", this.#deps.nodeId)
+    return this.deps.clusterState.get("nodes", this.deps.nodeId)
   }
 
   /** Returns the config after this request. A forwarded public port is kept only while the node's port stays. */
@@ -191,7 +188,7 @@ export class ClientAttach {
     // The name need not resolve on this node, or not yet.
     const lookup = resolveHost(server.publicAddress).catch(() => [])
     // Debian's /etc/hosts gives a host's own name a loopback address, which no client gets.
-    const resolved = (await waitAtMost(this.#deps.clock, RESOLVE_TIMEOUT_MS, lookup))?.filter(isReachableAddress)
+    const resolved = (await waitAtMost(this.deps.clock, RESOLVE_TIMEOUT_MS, lookup))?.filter(isReachableAddress)
     return resolved?.length ? { ...server, resolved } : server
   }
 
@@ -199,13 +196,13 @@ export class ClientAttach {
     return {
       ...(nameServers && { nameServers }),
       ...(mtu && { mtu }),
-      ...(ttlMs && { expires: new Date(this.#deps.clock.now() + ttlMs).toISOString() }),
+      ...(ttlMs && { expires: new Date(this.deps.clock.now() + ttlMs).toISOString() }),
     }
   }
 
   /** Returns the ports for a network's first client in order of preference, which begins with its former port. */
   #portsToTry({ publicPort }: ClientSpec, known: ServerConfig | undefined): number[] {
-    const { clusterState, configs } = this.#deps
+    const { clusterState, configs } = this.deps
     const servicePorts = [...clusterState.publishedServices.values()].flatMap(({ publish }) => publish)
     const isFree = (port: number) => !servicePorts.some((each) => mappingsOverlap(each, udpPort(port)))
     const former = known && isFree(known.port) ? [known.port] : []
@@ -222,7 +219,7 @@ export class ClientAttach {
       try {
         // The mapping goes through the parser, because the parser refuses VXLAN's port.
         const ports = [parsePortMapping(`${port}:${port}/udp`)]
-        return { port, ...this.#deps.endpoints.allocator.reservePorts({ workload, networks: [network], ports }, false) }
+        return { port, ...this.deps.endpoints.allocator.reservePorts({ workload, networks: [network], ports }, false) }
       } catch (error) {
         const { code, message } = asOvlError(error)
         if (code !== "port_taken") throw error

@@ -20,7 +20,6 @@ export interface ClientExpiryOptions extends Pick<AgentContext, "clock" | "log">
 }
 
 export class ClientExpiry implements Component {
-  readonly #deps: ClientExpiryOptions
   readonly #timer: Timer
   readonly #steadyNow: () => number
   /** The ids of the endpoints that are being detached. */
@@ -28,10 +27,9 @@ export class ClientExpiry implements Component {
   /** The time of the last check, in milliseconds since the epoch. */
   #checkedAt = 0
 
-  constructor(options: ClientExpiryOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#check())
-    this.#steadyNow = steadyTime(options.clock)
+  constructor(private readonly deps: ClientExpiryOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#check())
+    this.#steadyNow = steadyTime(deps.clock)
   }
 
   applyBatch(): void {
@@ -43,7 +41,7 @@ export class ClientExpiry implements Component {
   }
 
   #schedule(): void {
-    const { clientNamespaces, clock } = this.#deps
+    const { clientNamespaces, clock } = this.deps
     const expiries = clientNamespaces.allClients().map(expiryOf).filter(Number.isFinite)
     if (expiries.length === 0) return this.#timer.cancel()
     const next = Math.min(this.#checkedAt + EXPIRY_CHECK_MS, ...expiries.filter((each) => each > this.#checkedAt))
@@ -51,7 +49,7 @@ export class ClientExpiry implements Component {
   }
 
   #check(): void {
-    const { clientNamespaces, clock } = this.#deps
+    const { clientNamespaces, clock } = this.deps
     this.#checkedAt = clock.now()
     // The namespaces leave expired clients out, so the access ends before a server is asked.
     clientNamespaces.applyBatch()
@@ -63,7 +61,7 @@ export class ClientExpiry implements Component {
   }
 
   async #detach(client: EndpointRecord): Promise<void> {
-    const { detach, events, log } = this.#deps
+    const { detach, events, log } = this.deps
     const { id, name } = client
     this.#detaching.add(id)
     try {

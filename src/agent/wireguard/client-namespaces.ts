@@ -41,7 +41,6 @@ interface ClientNamespace {
 }
 
 export class ClientNamespaces {
-  readonly #deps: ClientNamespacesOptions
   /** The state of each client namespace. This map and the next three collections are keyed by network id. */
   readonly #namespaces = new Map<string, ClientNamespace>()
   readonly #held = new Set<string>()
@@ -51,9 +50,8 @@ export class ClientNamespaces {
   readonly #timer: Timer
   #isRestoring = false
 
-  constructor(options: ClientNamespacesOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.check())
+  constructor(private readonly deps: ClientNamespacesOptions) {
+    this.#timer = new Timer(deps.clock, () => this.check())
   }
 
   clientsOn(networkId: string): EndpointRecord[] {
@@ -69,7 +67,7 @@ export class ClientNamespaces {
    * cluster that was restored from too old a backup refuses the node in the same way.
    */
   setRemoved(isRemoved: boolean): void {
-    const { configs, log } = this.#deps
+    const { configs, log } = this.deps
     if (configs.isSuspended === isRemoved) return
     configs.setSuspended(isRemoved)
     if (isRemoved && this.#clients.size > 0) log.warn("WireGuard clients disconnected: this node is not in the cluster")
@@ -84,7 +82,7 @@ export class ClientNamespaces {
     await this.#settled([networkId])
     this.#held.add(networkId)
     try {
-      return await attach(this.#deps.daemonNamespaces.ensure(clientNamespacePath(networkId)))
+      return await attach(this.deps.daemonNamespaces.ensure(clientNamespacePath(networkId)))
     } finally {
       this.#held.delete(networkId)
       if (this.#clients.count(networkId) === 0) await this.sync(networkId)
@@ -107,7 +105,7 @@ export class ClientNamespaces {
     // Prevent recursion: restoring a client namespace causes a reconcile, which calls `check` again.
     if (this.#isRestoring || this.#timer.isClosed) return
     this.#isRestoring = true
-    this.#deps.daemonNamespaces.restore(this.allClients())
+    this.deps.daemonNamespaces.restore(this.allClients())
     this.#isRestoring = false
     for (const networkId of this.#networkIds()) void this.sync(networkId)
   }
@@ -138,7 +136,7 @@ export class ClientNamespaces {
   /** Removes the namespaces that a former daemon left without a client. Call when the cluster state has caught up. */
   removeUnused(): void {
     const held = Array.from(this.#held, clientNamespacePath)
-    this.#deps.daemonNamespaces.removeUnused("wireguard", (ns) => held.includes(ns))
+    this.deps.daemonNamespaces.removeUnused("wireguard", (ns) => held.includes(ns))
   }
 
   /**
@@ -146,7 +144,7 @@ export class ClientNamespaces {
    * no handshake. The clients of a device that does not answer are left out.
    */
   async handshakes(endpointIds: readonly string[]): Promise<Record<string, number>> {
-    const { clusterState, nodeId, kernel } = this.#deps
+    const { clusterState, nodeId, kernel } = this.deps
     const own = endpointIds
       .flatMap((id) => clusterState.endpoints.get(id) ?? [])
       .filter((each) => each.nodeId === nodeId)
@@ -161,10 +159,10 @@ export class ClientNamespaces {
 
   problems(): Problem[] {
     return [...this.#namespaces].flatMap(([networkId, { failure }]) => {
-      const network = this.#deps.clusterState.networks.get(networkId)
+      const network = this.deps.clusterState.networks.get(networkId)
       if (!network) return []
-      const config = this.#deps.configs.find(networkId)
-      const node = this.#deps.clusterState.nodes.get(this.#deps.nodeId)
+      const config = this.deps.configs.find(networkId)
+      const node = this.deps.clusterState.nodes.get(this.deps.nodeId)
       const clients = this.clientsOn(networkId)
       const problems = config && node ? outdatedServers(clients, { config, node, network: network.name }) : []
       if (failure) {
@@ -183,7 +181,7 @@ export class ClientNamespaces {
   }
 
   get #clients() {
-    return this.#deps.clusterState.indexOfNode(this.#deps.nodeId).wireguardClients
+    return this.deps.clusterState.indexOfNode(this.deps.nodeId).wireguardClients
   }
 
   #networkIds(): string[] {
@@ -196,7 +194,7 @@ export class ClientNamespaces {
   }
 
   #desired(networkId: string): ClientNamespaceState | null {
-    const { clusterState, nodeId, configs, clock } = this.#deps
+    const { clusterState, nodeId, configs, clock } = this.deps
     const hasAccess = (client: EndpointRecord) => !configs.isSuspended && clock.now() < expiryOf(client)
     return desiredClientNamespace(clusterState, nodeId, networkId, hasAccess)
   }
@@ -219,7 +217,7 @@ export class ClientNamespaces {
   }
 
   async #program(networkId: string, namespace: ClientNamespace): Promise<void> {
-    const { kernel, configs, daemonNamespaces, reconciler, events } = this.#deps
+    const { kernel, configs, daemonNamespaces, reconciler, events } = this.deps
     // The deferred reconcile restores the client namespace and ends with another check, so this sync can stop.
     if (reconciler.isDeferred && this.clientsOn(networkId).some((each) => daemonNamespaces.isLost(each))) return
     const written = await kernel.clientNamespaces.ensureDevice(deviceOf(networkId))
@@ -240,11 +238,11 @@ export class ClientNamespaces {
 
   #route(namespace: ClientNamespace, state: ClientNamespaceState): string[] {
     namespace.routed = state
-    return this.#deps.kernel.clientNamespaces.route(state)
+    return this.deps.kernel.clientNamespaces.route(state)
   }
 
   async #remove(networkId: string): Promise<void> {
-    const { daemonNamespaces, kernel } = this.#deps
+    const { daemonNamespaces, kernel } = this.deps
     daemonNamespaces.removeUnused("wireguard", (ns) => ns !== clientNamespacePath(networkId))
     await kernel.clientNamespaces.awaitRemoval(deviceOf(networkId))
     this.#namespaces.delete(networkId)
@@ -261,7 +259,7 @@ export class ClientNamespaces {
   #fail(namespace: ClientNamespace, error: unknown): void {
     const failure = asOvlError(error)
     if (failure.message !== namespace.failure?.message)
-      this.#deps.log.error("cannot set up the namespace of WireGuard clients", { why: failure.message })
+      this.deps.log.error("cannot set up the namespace of WireGuard clients", { why: failure.message })
     namespace.failure = failure
   }
 }

@@ -30,7 +30,6 @@ export interface ServerConfigsOptions extends Pick<AgentContext, "nodeId" | "clu
 }
 
 export class ServerConfigs implements Component {
-  readonly #deps: ServerConfigsOptions
   readonly #file: StateFile<Entry[]>
   /** The entries of the file, by network id. */
   #entries: ReadonlyMap<string, Entry>
@@ -40,13 +39,12 @@ export class ServerConfigs implements Component {
   #isSuspended: boolean
   #isSynced = false
 
-  constructor(options: ServerConfigsOptions) {
-    this.#deps = options
+  constructor(private readonly deps: ServerConfigsOptions) {
     const content = () => this.#content(this.#entries)
-    this.#file = options.stateFiles.open(STATE_FILES.serverKeys, z.array(entrySchema), { content })
+    this.#file = deps.stateFiles.open(STATE_FILES.serverKeys, z.array(entrySchema), { content })
     this.#entries = new Map(this.#file.load()?.map((entry) => [entry.networkId, entry]))
     this.#isSuspended = this.#entries.values().some(({ isSuspended }) => isSuspended)
-    this.#copying = new Job(() => this.#copyAll(), { retry: { clock: options.clock, ms: COPY_RETRY_MS } })
+    this.#copying = new Job(() => this.#copyAll(), { retry: { clock: deps.clock, ms: COPY_RETRY_MS } })
   }
 
   /** Whether this node serves no clients, because the cluster has removed it. The state outlasts a reboot. */
@@ -77,7 +75,7 @@ export class ServerConfigs implements Component {
     const known = this.find(networkId)
     if (known) return known
     const keyInFile = this.#entries.get(networkId)?.privateKey
-    const keyInUse = keyInFile ?? (await this.#deps.keyOfDevice(networkId))
+    const keyInUse = keyInFile ?? (await this.deps.keyOfDevice(networkId))
     const stored = keyInFile ? null : await this.#load(networkId, keyInUse !== null)
     const privateKey = keyInUse ?? stored?.privateKey ?? newKeyPair().privateKey
     const config = stored ? { ...stored, privateKey } : this.#ofNewestClient(networkId, privateKey)
@@ -126,7 +124,7 @@ export class ServerConfigs implements Component {
   }
 
   #dropRemovedNetworks(): void {
-    const kept = [...this.#entries].filter(([networkId]) => this.#deps.clusterState.networks.has(networkId))
+    const kept = [...this.#entries].filter(([networkId]) => this.deps.clusterState.networks.has(networkId))
     if (kept.length === this.#entries.size) return
     this.#entries = new Map(kept)
     this.#file.changed()
@@ -138,7 +136,7 @@ export class ServerConfigs implements Component {
   }
 
   #ofNewestClient(networkId: string, privateKey: string): ServerConfig | undefined {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const clients = [...clusterState.indexOfNode(nodeId).wireguardClients.get(networkId)]
     const file = sortedBy(clients, ({ created }) => created).at(-1)?.owner?.server
     const node = clusterState.nodes.get(nodeId)
@@ -146,7 +144,7 @@ export class ServerConfigs implements Component {
   }
 
   async #load(networkId: string, isOptional: boolean): Promise<ServerConfig | null> {
-    const { cluster, nodeId } = this.#deps
+    const { cluster, nodeId } = this.deps
     try {
       return (await cluster.loadServerConfig({ nodeId, networkId })).config
     } catch (error) {
@@ -156,7 +154,7 @@ export class ServerConfigs implements Component {
   }
 
   async #copyAll(): Promise<JobResult> {
-    const { cluster, nodeId, log } = this.#deps
+    const { cluster, nodeId, log } = this.deps
     for (const networkId of [...this.#uncopied]) {
       this.#uncopied.delete(networkId)
       const config = this.find(networkId)

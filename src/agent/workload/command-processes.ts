@@ -64,17 +64,14 @@ export function refreshCommand(runDir: string, record: WorkloadRecord): void {
 }
 
 export class CommandProcesses {
-  readonly #runDir: string
-  readonly #clock: Clock
-
-  constructor(runDir: string, clock: Clock) {
-    this.#runDir = runDir
-    this.#clock = clock
-  }
+  constructor(
+    private readonly runDir: string,
+    private readonly clock: Clock,
+  ) {}
 
   /** Sends the stop signal. The restart policy does not start the command again. */
   terminate(record: WorkloadRecord): void {
-    refreshCommand(this.#runDir, record)
+    refreshCommand(this.runDir, record)
     const last = lastProcess(record)
     if (last === null || !isAlive(record)) return
     // A supervisor that gets SIGTERM sends the stop signal to its command.
@@ -86,7 +83,7 @@ export class CommandProcesses {
 
   /** Sends SIGKILL to every process at once, so that none can react to the end of another. Call `stop` next. */
   crash(record: WorkloadRecord): void {
-    refreshCommand(this.#runDir, record)
+    refreshCommand(this.runDir, record)
     killProcesses(processesOf(record))
   }
 
@@ -126,13 +123,13 @@ export class CommandProcesses {
     // After `crash`, the command may be gone before its supervisor has written the exit file.
     if (!isAlive(record)) return this.exit(record).then(() => [])
     // The supervisor still reads the last output after it has written the exit file.
-    const hasEnded = () => readExit(this.#runDir, record) !== null || !isAlive(record)
-    refreshCommand(this.#runDir, record)
+    const hasEnded = () => readExit(this.runDir, record) !== null || !isAlive(record)
+    refreshCommand(this.runDir, record)
     // After the command's end, nothing ties a child in another network namespace to the workload.
     const family = withStartTimes(withDescendants(commandOf(record)))
     this.terminate(record)
     const isInTime = await this.#waitUntil(hasEnded, graceMs)
-    refreshCommand(this.#runDir, record)
+    refreshCommand(this.runDir, record)
     if (!hasEnded() && record.process !== null) kill(record.process.pid, SIGKILL)
     await this.#waitUntil(hasEnded, STOP_GRACE_MS)
     if (!hasEnded()) kill(last.pid, SIGKILL)
@@ -150,16 +147,16 @@ export class CommandProcesses {
    * Resolves with the command's exit, or with null if no supervisor has written the exit file within EXIT_FILE_WAIT_MS.
    */
   async exit(record: WorkloadRecord): Promise<FinalExit | null> {
-    await this.#waitUntil(() => readExit(this.#runDir, record) !== null, EXIT_FILE_WAIT_MS)
-    return readFinalExit(this.#runDir, record)
+    await this.#waitUntil(() => readExit(this.runDir, record) !== null, EXIT_FILE_WAIT_MS)
+    return readFinalExit(this.runDir, record)
   }
 
   /** Polls the condition. Resolves with false if it has not become true within `ms`. */
   async #waitUntil(isTrue: () => boolean, ms: number): Promise<boolean> {
-    const until = this.#clock.monotonic() + ms
+    const until = this.clock.monotonic() + ms
     for (let pauseMs = 1; !isTrue(); pauseMs = Math.min(pauseMs * 2, POLL_MAX_MS)) {
-      if (this.#clock.monotonic() >= until) return false
-      await sleep(this.#clock, pauseMs)
+      if (this.clock.monotonic() >= until) return false
+      await sleep(this.clock, pauseMs)
     }
     return true
   }

@@ -21,18 +21,15 @@ export interface EtcFilesOptions extends Pick<AgentContext, "runDir" | "clusterS
 }
 
 export class EtcFiles {
-  readonly #deps: EtcFilesOptions
   /** The text of /etc/hosts that was last written for each workload. */
   readonly #hosts = new WeakMap<WorkloadRecord, string>()
   /** Whether each workload had closed egress when its nsswitch.conf was last written. */
   readonly #wasClosed = new WeakMap<WorkloadRecord, boolean>()
 
-  constructor(options: EtcFilesOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: EtcFilesOptions) {}
 
   write(record: WorkloadRecord): void {
-    const { clusterState, searchDomains, runDir, nodeId } = this.#deps
+    const { clusterState, searchDomains, runDir, nodeId } = this.deps
     const workload = { ...record, nodeId }
     const paths = new WorkloadPaths(runDir, record)
     const known = resolvConfText(clusterState, workload, searchDomains())
@@ -49,7 +46,7 @@ export class EtcFiles {
   /** Passes the host's nsswitch.conf on to the workloads that have files. */
   refreshNsswitchConf(records: readonly WorkloadRecord[]): void {
     for (const record of records) {
-      const paths = new WorkloadPaths(this.#deps.runDir, record)
+      const paths = new WorkloadPaths(this.deps.runDir, record)
       // A full run directory must not keep the mounts from being restored. The next `ovl exec` writes the file again.
       if (existsSync(paths.hosts)) tryOr(undefined, () => this.#writeNsswitchConf(record, paths))
     }
@@ -62,13 +59,13 @@ export class EtcFiles {
 
   /** Writes the workload's files again. Does nothing if the workload has no files yet. */
   refresh(record: WorkloadRecord): void {
-    if (existsSync(new WorkloadPaths(this.#deps.runDir, record).hosts)) this.write(record)
+    if (existsSync(new WorkloadPaths(this.deps.runDir, record).hosts)) this.write(record)
   }
 
   /** Writes the workload's files again if some were deleted. Returns the paths of the restored files. */
   restore(record: WorkloadRecord): string[] {
     if (!this.#hosts.has(record)) return []
-    const paths = new WorkloadPaths(this.#deps.runDir, record)
+    const paths = new WorkloadPaths(this.deps.runDir, record)
     const all = [paths.hosts, paths.hostnameFile, paths.resolvConf, nsswitchConfOf(paths)]
     const deleted = all.filter((path) => !existsSync(path))
     if (deleted.length > 0) this.write(record)
@@ -77,7 +74,7 @@ export class EtcFiles {
 
   /** Writes the workload's files again if its own names have changed. Otherwise it reads no file. */
   refreshNames(record: WorkloadRecord): void {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     if (hostsText(clusterState, { ...record, nodeId }) !== this.#hosts.get(record)) this.refresh(record)
   }
 
@@ -94,7 +91,7 @@ export class EtcFiles {
 
   /** A network that the cluster state lacks counts as the workload's record has it. */
   #isClosed({ networks }: WorkloadRecord): boolean {
-    return networks.some((each) => (this.#deps.clusterState.networks.get(each.id) ?? each).closedEgress)
+    return networks.some((each) => (this.deps.clusterState.networks.get(each.id) ?? each).closedEgress)
   }
 }
 

@@ -31,14 +31,12 @@ export interface EtcMountKeeperOptions extends Pick<AgentContext, "clock" | "log
 }
 
 export class EtcMountKeeper {
-  readonly #deps: EtcMountKeeperOptions
   #seen = stateOfHostFiles()
   readonly #timer: Timer
   readonly #files = new FileReplacements(COVERED_PATHS)
 
-  constructor(options: EtcMountKeeperOptions) {
-    this.#deps = options
-    this.#timer = new Timer(options.clock, () => this.#check())
+  constructor(private readonly deps: EtcMountKeeperOptions) {
+    this.#timer = new Timer(deps.clock, () => this.#check())
   }
 
   /** Restores the mounts that were lost while no daemon ran, and from now on the mounts that are lost later. */
@@ -63,7 +61,7 @@ export class EtcMountKeeper {
     const isWatched = this.#files.whenReplaced(() => this.#timer.set(CHECK_DELAY_MS))
     const state = stateOfHostFiles()
     if (state === this.#seen)
-      return this.#timer.set(aligned(this.#deps.clock, isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS))
+      return this.#timer.set(aligned(this.deps.clock, isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS))
     this.#seen = state
     this.#files.cancel()
     void this.#restore()
@@ -75,15 +73,15 @@ export class EtcMountKeeper {
    */
   async #restore(): Promise<void> {
     try {
-      const { table, etcFiles } = this.#deps
+      const { table, etcFiles } = this.deps
       etcFiles.refreshNsswitchConf(table.all())
-      const tasks = findMountNamespaces(this.#deps)
+      const tasks = findMountNamespaces(this.deps)
       for (let at = 0; at < tasks.length; at += NAMESPACES_PER_PROCESS) {
         const { argv, env } = enterCommand({ restore: tasks.slice(at, at + NAMESPACES_PER_PROCESS) })
         await Bun.spawn(argv, { env, cwd: "/", stdin: "ignore", stdout: "ignore", stderr: "ignore" }).exited
       }
     } catch (error) {
-      this.#deps.log.warn("cannot restore the mounts over /etc/resolv.conf in workloads", { why: messageOf(error) })
+      this.deps.log.warn("cannot restore the mounts over /etc/resolv.conf in workloads", { why: messageOf(error) })
     }
     this.#check()
   }

@@ -8,14 +8,15 @@ import { trimLogs } from "./log-budget.ts"
 const CHECK_DELAY_MS = 1_000
 
 export class LogKeeper {
-  readonly #dir: string
   readonly #writes: FileReplacements
   readonly #timer: Timer
   #room = 0
 
   /** Checks at once, so that the daemon's start finds room for its files. */
-  constructor(dir: string, clock: Clock) {
-    this.#dir = dir
+  constructor(
+    private readonly dir: string,
+    clock: Clock,
+  ) {
     this.#writes = new FileReplacements([join(dir, "*.log")], IN_MODIFY)
     this.#timer = new Timer(clock, () => this.#check())
     this.#check()
@@ -29,6 +30,6 @@ export class LogKeeper {
   #check(): void {
     const checkSoon = () => this.#timer.set(CHECK_DELAY_MS)
     if (!this.#writes.whenReplaced(checkSoon)) checkSoon()
-    this.#room = trimLogs(this.#dir, this.#room)
+    this.#room = trimLogs(this.dir, this.#room)
   }
 }

@@ -37,11 +37,7 @@ export interface NetworkConnectionsOptions extends Pick<AgentContext, "nodeId" |
 type InterfaceOptions = Omit<ConnectSpec, "workload">
 
 export class NetworkConnections {
-  readonly #deps: NetworkConnectionsOptions
-
-  constructor(options: NetworkConnectionsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: NetworkConnectionsOptions) {}
 
   /**
    * Connects a workload of the network's tenant to the network. `admitHost` throws unless the caller may attach the
@@ -57,13 +53,13 @@ export class NetworkConnections {
     if (own.some(isWireguardClient)) throw clientHasOneNetwork(name, network)
     if (own.some(isHost)) {
       admitHost()
-      return this.#deps.hostAttachments.attach({ ...options, network: network.id, name: own[0]!.workload, host: true })
+      return this.deps.hostAttachments.attach({ ...options, network: network.id, name: own[0]!.workload, host: true })
     }
-    return this.#deps.workloads.changeNetworks(workload, async (record) => {
+    return this.deps.workloads.changeNetworks(workload, async (record) => {
       if (record) return this.#connectWorkload(record, network, options)
       const target = attachTargetOf(own)
       if (target === null) throw this.#notHere(workload)
-      return this.#deps.endpoints.connect(target, { ...options, network: network.id })
+      return this.deps.endpoints.connect(target, { ...options, network: network.id })
     })
   }
 
@@ -72,7 +68,7 @@ export class NetworkConnections {
    * succeeds even if the workload has already rejoined by itself.
    */
   async #connectWorkload(record: WorkloadRecord, network: NetworkRecord, options: InterfaceOptions) {
-    const { networks, endpoints } = this.#deps
+    const { networks, endpoints } = this.deps
     if (record.status === "exited") throw hasExited(record)
     networks.requireSavable(record)
     const isNew = !record.networks.some((each) => each.id === network.id || isNamed(each, network.name))
@@ -103,7 +99,7 @@ export class NetworkConnections {
 
   /** Ends a connection that could not be saved, and that the next boot would therefore not know. */
   async #takeBack(record: WorkloadRecord, network: NetworkRecord, endpoint: EndpointRecord): Promise<void> {
-    const { networks } = this.#deps
+    const { networks } = this.deps
     // Both calls change the record in memory and in the run directory before the data directory refuses them.
     tryOr(false, () => networks.forget(record, network.name))
     await this.#remove(record, network, endpoint)
@@ -115,7 +111,7 @@ export class NetworkConnections {
    * route, and on the successor of a secure network the requested addresses that the network has.
    */
   #settingsOn(record: WorkloadRecord, network: NetworkRecord): Partial<ContainerAttach> {
-    const lost = lostSecureNetworks(record, this.#deps.clusterState).find((each) => isNamed(each, network.name))
+    const lost = lostSecureNetworks(record, this.deps.clusterState).find((each) => isNamed(each, network.name))
     // The kernel may lack the route: its network is missing, or a router has deleted it.
     const hasDefault = hasOwnDefaultRoute(record) || this.#endpointsOf(record).some(hasDefaultRoute)
     const routes = routesOn(network, [network], record.routes ?? [])
@@ -133,8 +129,8 @@ export class NetworkConnections {
    */
   disconnect(network: NetworkRecord, name: string): Promise<void> {
     const workload = { name, tenant: network.tenant }
-    const { networks, taken, secureContainers } = this.#deps
-    return this.#deps.workloads.changeNetworks(workload, async (record) => {
+    const { networks, taken, secureContainers } = this.deps
+    return this.deps.workloads.changeNetworks(workload, async (record) => {
       const own = this.#endpointsOf(workload)
       if (own.some(isRouterEndpoint)) throw endpointOfRoute(own[0]!)
       const endpoint = own.find((each) => each.networkId === network.id)
@@ -164,28 +160,28 @@ export class NetworkConnections {
    * Disconnects from a network that no longer exists. Resolves with false if the workload has not lost such a network.
    */
   disconnectRemoved(network: string, workload: WorkloadName): Promise<boolean> {
-    return this.#deps.workloads.changeNetworks(workload, async (record) => this.#forget(workload, record, network))
+    return this.deps.workloads.changeNetworks(workload, async (record) => this.#forget(workload, record, network))
   }
 
   #forget(workload: WorkloadName, record: WorkloadRecord | undefined, network: string): boolean {
-    const wasReported = this.#deps.lostAttachments.dismiss(workload, network)
-    return (record !== undefined && this.#deps.networks.forget(record, network)) || wasReported
+    const wasReported = this.deps.lostAttachments.dismiss(workload, network)
+    return (record !== undefined && this.deps.networks.forget(record, network)) || wasReported
   }
 
   #remove(record: WorkloadRecord | undefined, network: NetworkRecord, endpoint: EndpointRecord): Promise<void> {
     // A default route of `--route` is not passed on, also if it leads to the network's router.
     const isOwnDefault = routesOn(network, [network], record?.routes ?? []).some(isDefaultRoute)
-    return this.#deps.endpoints.disconnect(isOwnDefault ? { ...endpoint, routes: [] } : endpoint)
+    return this.deps.endpoints.disconnect(isOwnDefault ? { ...endpoint, routes: [] } : endpoint)
   }
 
   #endpointsOf({ name, tenant }: WorkloadName): EndpointRecord[] {
-    return this.#deps.clusterState.endpointsOfWorkloadOn(this.#deps.nodeId, name, tenant)
+    return this.deps.clusterState.endpointsOfWorkloadOn(this.deps.nodeId, name, tenant)
   }
 
   #notHere({ name: workload, tenant }: WorkloadName): OvlError {
-    const [remote] = this.#deps.clusterState.endpointsOfWorkload(workload, tenant)
+    const [remote] = this.deps.clusterState.endpointsOfWorkload(workload, tenant)
     if (remote) {
-      const node = this.#deps.clusterState.nameOf("nodes", remote.nodeId)
+      const node = this.deps.clusterState.nameOf("nodes", remote.nodeId)
       return new OvlError("workload_elsewhere", `workload ${workload}: it is on node ${node}`, {
         hint: "run the command on that node",
       })

@@ -32,7 +32,6 @@ export interface RemoteWorkloadsOptions extends Pick<AgentContext, "nodeId" | "c
 
 /** Errors of all methods: node_limited (forbidden) on a limited node. */
 export class RemoteWorkloads {
-  readonly #deps: RemoteWorkloadsOptions
   /**
    * The leader passes on only a few requests between nodes at a time, so a tenant has one listing under way, and one
    * other request for each node.
@@ -42,9 +41,7 @@ export class RemoteWorkloads {
   /** The latest failure of a request, by tenant and node. */
   readonly #lastFailures = new Map<string, { failure: string }>()
 
-  constructor(options: RemoteWorkloadsOptions) {
-    this.#deps = options
-  }
+  constructor(private readonly deps: RemoteWorkloadsOptions) {}
 
   /** Lists the workloads of all nodes including this one, or only those of `node`. `tenant` may be ALL_TENANTS. */
   async list(tenant: string, node?: NodeRecord): Promise<WorkloadList> {
@@ -65,8 +62,8 @@ export class RemoteWorkloads {
     this.#requireUnlimited()
     if (!servesTenant(node, task.tenant))
       throw new OvlError("workload_not_found", `no workload ${task.name} on node ${node.name}`, { hint: LIST_HINT })
-    if (!this.#deps.clusterState.alive.has(node.id)) throw nodeSilent(node, "it is down")
-    const request: TaskRequest = { ...task, id: randomHex(this.#deps.random, 16), step: "start", received: 0 }
+    if (!this.deps.clusterState.alive.has(node.id)) throw nodeSilent(node, "it is down")
+    const request: TaskRequest = { ...task, id: randomHex(this.deps.random, 16), step: "start", received: 0 }
     const first = await this.#poll(node, request, ({ state }) => state !== "working" || signal.aborted)
     if (first.state === "working") throw taskLost(node, task, "the caller has not waited for it")
     if (first.state === "done") return first.problems ?? new Blob().stream()
@@ -75,7 +72,7 @@ export class RemoteWorkloads {
 
   /** Whether this node's access allows `list` and `perform`. */
   get canReach(): boolean {
-    return !this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.tenants
+    return !this.deps.clusterState.nodes.get(this.deps.nodeId)?.tenants
   }
 
   #output(node: NodeRecord, request: TaskRequest, first: TaskState, signal: AbortSignal): ReadableStream<Uint8Array> {
@@ -99,7 +96,7 @@ export class RemoteWorkloads {
 
   /** Polls the node until `isWanted` accepts the task's state. Rejects if the task has failed or is lost. */
   async #poll(node: NodeRecord, request: TaskRequest, isWanted: (state: TaskState) => boolean): Promise<TaskState> {
-    const { clock } = this.#deps
+    const { clock } = this.deps
     let answeredAt = clock.monotonic()
     for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS)) {
       const result = await this.#send(node, request)
@@ -123,7 +120,7 @@ export class RemoteWorkloads {
       const last = this.#lastFailures.get(key)
       if (last && last !== earlier) return last
       const options = { share: request.tenant }
-      const result = (await this.#deps.requests.call([node.id], "workloadTask", { ...request }, options)).get(node.id)!
+      const result = (await this.deps.requests.call([node.id], "workloadTask", { ...request }, options)).get(node.id)!
       if ("failure" in result) this.#lastFailures.set(key, result)
       else this.#lastFailures.delete(key)
       return result
@@ -136,7 +133,7 @@ export class RemoteWorkloads {
     for (let at = 0; at < asked.length; at += REQUEST_NODES_MAX) {
       const batch = asked.slice(at, at + REQUEST_NODES_MAX)
       const ids = batch.map(({ id }) => id)
-      const results = await this.#deps.requests.call(ids, "workloads", { tenant }, { share: tenant })
+      const results = await this.deps.requests.call(ids, "workloads", { tenant }, { share: tenant })
       for (const node of batch) {
         const result = results.get(node.id)!
         if ("failure" in result) list.problems.push(workloadsMissing(node, result.failure))
@@ -150,12 +147,12 @@ export class RemoteWorkloads {
   }
 
   #nodes(): NodeRecord[] {
-    const nodes = memberNodes(this.#deps.clusterState.nodes)
+    const nodes = memberNodes(this.deps.clusterState.nodes)
     return nodes.sort((a, b) => a.name.localeCompare(b.name))
   }
 
   #requireUnlimited(): void {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId } = this.deps
     const self = clusterState.nodes.get(nodeId)
     if (self?.tenants) throw limitedNode(self.name, "reach the workloads of other nodes")
   }

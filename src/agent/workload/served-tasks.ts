@@ -24,28 +24,26 @@ const END_KEPT_MS = 60_000
 export type Perform = (task: WorkloadTask, request: { requester: string; signal: AbortSignal }) => Promise<TaskResult>
 
 export class ServedTasks {
-  readonly #perform: Perform
-  readonly #clock: Clock
   /** The tasks, by requester, tenant and id. */
   readonly #tasks = new Map<string, { task: Task; kind: string; expiry: Timer }>()
 
-  constructor(perform: Perform, clock: Clock) {
-    this.#perform = perform
-    this.#clock = clock
-  }
+  constructor(
+    private readonly perform: Perform,
+    private readonly clock: Clock,
+  ) {}
 
   async answer(request: TaskRequest, requester: string): Promise<TaskState> {
     const key = `${requester} ${request.tenant} ${request.id}`
     if (request.step === "start" && !this.#tasks.has(key)) {
       const kind = `${request.tenant} ${request.action.verb}`
       if (this.#isFull(kind)) return failed(tooManyTasks())
-      const task = new Task((signal) => this.#perform(request, { requester, signal }))
-      this.#tasks.set(key, { task, kind, expiry: new Timer(this.#clock, () => this.#drop(key)) })
+      const task = new Task((signal) => this.perform(request, { requester, signal }))
+      this.#tasks.set(key, { task, kind, expiry: new Timer(this.clock, () => this.#drop(key)) })
     }
     const { task, expiry } = this.#tasks.get(key) ?? {}
     if (!task || !expiry) return { state: "unknown" }
     if (request.step === "cancel") task.cancel()
-    else await waitAtMost(this.#clock, ANSWER_WAIT_MS, task.advance(request.received))
+    else await waitAtMost(this.clock, ANSWER_WAIT_MS, task.advance(request.received))
     expiry.set(task.hasEnded ? END_KEPT_MS : ABANDONED_MS)
     return task.state
   }

@@ -122,21 +122,19 @@ class SupervisedCommand {
   /** True if the first start failed, which is the failure of `ovl run`. */
   neverStarted = false
   readonly log: BoundedLog
-  readonly #dir: string
-  readonly #task: SupervisorTask
   readonly #stop = new AbortController()
-  /** The process that was started ahead for the command's first run. */
-  #waiting: CommandProcess<"pipe"> | null
   #child: Bun.Subprocess | null = null
   #output: Promise<unknown> = Promise.resolve()
   #hasReported = false
   #failuresInRow = 0
   #failing: CommandExit | null = null
 
-  constructor(dir: string, task: SupervisorTask, waiting: CommandProcess<"pipe"> | null) {
-    this.#dir = dir
-    this.#task = task
-    this.#waiting = waiting
+  constructor(
+    private readonly dir: string,
+    private readonly task: SupervisorTask,
+    /** The process that was started ahead for the command's first run. */
+    private waiting: CommandProcess<"pipe"> | null,
+  ) {
     this.log = new BoundedLog(task.log, WORKLOAD_LOG_MAX_BYTES)
   }
 
@@ -146,12 +144,12 @@ class SupervisedCommand {
 
   stop(): void {
     this.#stop.abort()
-    if (this.#child) kill(this.#child.pid, this.#task.stopSignal ?? SIGTERM)
+    if (this.#child) kill(this.#child.pid, this.task.stopSignal ?? SIGTERM)
   }
 
   /** Runs the command once. */
   async run(restartCount: number): Promise<CommandExit> {
-    const { enter, restored, isRestart } = this.#task
+    const { enter, restored, isRestart } = this.task
     await this.#lastOutput()
     const oomKills = countOomKills(enter.cgroups ?? [])
     const started = this.#start(isRestart === true || restored === true || this.#hasReported)
@@ -167,7 +165,7 @@ class SupervisedCommand {
       return { exitCode: failure.status, reason: failure.message }
     }
     const reportRun = () =>
-      writeCommandState(this.#dir, { process: running, restartCount, last: null, failing: this.#failing })
+      writeCommandState(this.dir, { process: running, restartCount, last: null, failing: this.#failing })
     if (failure === null) reportRun()
     this.#report(running)
     const cancelRecovery = systemClock.after(RESTART_RESET_MS, () => {
@@ -188,13 +186,13 @@ class SupervisedCommand {
   reportPause(last: CommandExit, restartCount: number): void {
     this.#failuresInRow = last.exitCode === 0 ? 0 : this.#failuresInRow + 1
     this.#failing = this.#failuresInRow >= FAILURES_REPORTED_MIN ? last : null
-    writeCommandState(this.#dir, { process: null, restartCount, last, failing: this.#failing })
+    writeCommandState(this.dir, { process: null, restartCount, last, failing: this.#failing })
   }
 
   #start(isRestart: boolean): CommandProcess<"pipe" | "ignore"> {
-    const task = { ...this.#task, reportFd: REPORT_FD, isRestart }
-    const waiting = this.#waiting
-    this.#waiting = null
+    const task = { ...this.task, reportFd: REPORT_FD, isRestart }
+    const waiting = this.waiting
+    this.waiting = null
     if (waiting !== null && isWaiting(waiting.child)) {
       waiting.giveOutputTo(task.enter.user)
       handOver(waiting.child, task, inheritedVariables(process.env))

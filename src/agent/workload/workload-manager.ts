@@ -53,13 +53,11 @@ export class WorkloadManager {
    * tenant be removed. Rejects with the first failure.
    */
   readonly eraseForeignRecords = new Job(() => this.#removeOfLostTenants(), { isDeferred: true }).run
-  readonly #options: WorkloadOptions
   readonly #table: WorkloadTable
   readonly #etcFiles: EtcFiles
   readonly #changes = new KeyedQueue()
 
-  constructor(options: WorkloadOptions) {
-    this.#options = options
+  constructor(private readonly options: WorkloadOptions) {
     this.#table = new WorkloadTable(options)
     this.#etcFiles = new EtcFiles(options)
     this.lifecycle = new WorkloadLifecycle(options, this.#table, this.#etcFiles)
@@ -80,7 +78,7 @@ export class WorkloadManager {
    * tenants. Call with each batch after the cluster state has applied it.
    */
   applyBatch({ snapshot, changes }: ChangeBatch, source: BatchSource): void {
-    const isTakeover = ({ type, value }: Change) => type === "takeover" && value?.node === this.#options.nodeName
+    const isTakeover = ({ type, value }: Change) => type === "takeover" && value?.node === this.options.nodeName
     // After a restore, this node drops the endpoints that the cluster refuses to take back.
     const isDropped = ({ type, value }: Change) => source === "here" && type === "endpoint" && !value
     const hasLost = changes.some((change) => isTakeover(change) || isDropped(change))
@@ -93,8 +91,7 @@ export class WorkloadManager {
     else if (changes.some(({ type, value }) => type === "endpoint" && (!value || value.aliases)))
       this.#updateEtcFiles((record) => this.#etcFiles.refreshAliases(record))
     if (changes.some(({ type }) => type === "network")) this.#etcFiles.followEgress(this.#table.running())
-    const mayEndTenant = ({ type, id }: Change) =>
-      type === "tenant" || type === "network" || id === this.#options.nodeId
+    const mayEndTenant = ({ type, id }: Change) => type === "tenant" || type === "network" || id === this.options.nodeId
     if (snapshot || changes.some(mayEndTenant)) this.tenantsChanged()
   }
 
@@ -102,7 +99,7 @@ export class WorkloadManager {
   list(tenant = DEFAULT_TENANT): WorkloadView[] {
     return this.#recordsOf(tenant).map((record) => {
       const isStarting = this.#table.stateOf(record).is("starting")
-      return { ...workloadView(record, this.#options), ...(isStarting && { starting: true }) }
+      return { ...workloadView(record, this.options), ...(isStarting && { starting: true }) }
     })
   }
 
@@ -119,14 +116,14 @@ export class WorkloadManager {
       throw new OvlError("command_missing", "cannot run: a command is required unless -d is given", {
         hint: "add `-- CMD...`, or -d for a workload without a command",
       })
-    const record = createRecord(spec, tenant, this.#options)
+    const record = createRecord(spec, tenant, this.options)
     const warnings = await this.#changes.run(workloadKey(record), () => this.#create(record, spec, signal))
-    this.#options.taken.forget(record)
-    const workload = workloadView(record, this.#options)
-    const enter = enterSpec(record, this.#options.runDir)
+    this.options.taken.forget(record)
+    const workload = workloadView(record, this.options)
+    const enter = enterSpec(record, this.options.runDir)
     const problems = [
       ...warnings,
-      ...unforwardedRoutes(record, this.#options.clusterState),
+      ...unforwardedRoutes(record, this.options.clusterState),
       ...(await this.#attachProblems(record)),
     ]
     return { workload, enter, ...(problems.length > 0 && { problems }) }
@@ -134,7 +131,7 @@ export class WorkloadManager {
 
   async #create(record: WorkloadRecord, spec: RunSpec, signal?: AbortSignal): Promise<Problem[]> {
     const former = spec.replace && this.#get(record)
-    const parts = { ...this.#options, lifecycle: this.lifecycle, table: this.#table, signal }
+    const parts = { ...this.options, lifecycle: this.lifecycle, table: this.#table, signal }
     if (former) {
       const kept = inheritSources(former, record, spec)
       return [...kept, ...(await replaceWorkload(parts, former, record))]
@@ -149,7 +146,7 @@ export class WorkloadManager {
   }
 
   async #attachProblems(record: WorkloadRecord): Promise<Problem[]> {
-    const { endpoints, restoredEndpoints, labelRules, unsaved } = this.#options
+    const { endpoints, restoredEndpoints, labelRules, unsaved } = this.options
     const own = restoredEndpoints.of(record)
     return [
       ...(record.restart === "no" ? [] : unsaved.attachProblems(record.name)),
@@ -164,13 +161,13 @@ export class WorkloadManager {
     if (record.status === "exited") throw workloadExited("enter", record)
     if (this.#isPaused(record)) throw workloadPaused("enter", record)
     this.#etcFiles.write(record)
-    return enterSpec(record, this.#options.runDir)
+    return enterSpec(record, this.options.runDir)
   }
 
   /** Whether the workload's programs find a name of DNS. Resolves to null unless the workload has a running command. */
   async programsFind(workload: WorkloadName, name: string): Promise<boolean | null> {
     const record = this.#get(workload)
-    const enter = record && enterSpec(record, this.#options.runDir)
+    const enter = record && enterSpec(record, this.options.runDir)
     return enter?.pid ? libraryFinds(enter, name) : null
   }
 
@@ -178,7 +175,7 @@ export class WorkloadManager {
   started(workload: WorkloadName, pid: number): void {
     const record = this.#find(workload)
     record.process = identifyProcess(pid) ?? record.process
-    saveRecord(this.#options.runDir, record)
+    saveRecord(this.options.runDir, record)
     this.lifecycle.exits.watch(record)
   }
 
@@ -186,7 +183,7 @@ export class WorkloadManager {
   async ended(workload: WorkloadName, exitCode: number): Promise<void> {
     const record = this.#get(workload)
     if (!record) return
-    const exit = readExit(this.#options.runDir, record)
+    const exit = readExit(this.options.runDir, record)
     // A supervisor writes the exit file before it reports. Without that file, the report is about the command from
     // before a restart.
     if (exit === null && isSupervised(record)) return
@@ -230,7 +227,7 @@ export class WorkloadManager {
   }
 
   async #restart(record: WorkloadRecord, graceMs?: number): Promise<Problem[]> {
-    const { clusterState, endpoints, restoredEndpoints, taken } = this.#options
+    const { clusterState, endpoints, restoredEndpoints, taken } = this.options
     // A workload of an older lab runs HOLD_SCRIPT, whose shell would stop itself and wait for `lab up`.
     if (record.command[2] === HOLD_SCRIPT) throw workloadOfOlderLab(record)
     // The user asks for all of the workload's networks, also for those where its endpoint was taken over.
@@ -315,7 +312,7 @@ export class WorkloadManager {
   }
 
   #isPaused(record: WorkloadRecord): boolean {
-    if (record.paused) refreshCommand(this.#options.runDir, record)
+    if (record.paused) refreshCommand(this.options.runDir, record)
     return record.paused === true
   }
 
@@ -346,7 +343,7 @@ export class WorkloadManager {
     if (records.length === 0 || !manager.isHostShuttingDown()) return
     const graceMs = Math.max(...records.map(({ stopTimeoutMs }) => stopTimeoutMs ?? STOP_GRACE_MS))
     manager.extendTimeout(graceMs + SHUTDOWN_MARGIN_MS)
-    this.#options.log.info("the host shuts down, stopping the workloads", { count: records.length })
+    this.options.log.info("the host shuts down, stopping the workloads", { count: records.length })
     for (const result of await Promise.allSettled(records.map((record) => this.lifecycle.stopUntilBoot(record))))
       if (result.status === "rejected") throw result.reason
   }
@@ -362,7 +359,7 @@ export class WorkloadManager {
     const current = this.#table.get(record)
     if (current !== record && current?.id === record.id) return this.#discard(current, graceMs)
     this.#table.forget(record)
-    this.#options.taken.forget(record)
+    this.options.taken.forget(record)
     return warnings
   }
 
@@ -385,7 +382,7 @@ export class WorkloadManager {
       const record = this.#get(workload)
       if (record) await networks.repair(record).then(() => this.#table.stateOf(record).wake())
       // After a power cut, the workload must find its present endpoints without a server.
-      if (record && record.restart !== "no") await this.#options.saveClusterState()
+      if (record && record.restart !== "no") await this.options.saveClusterState()
     }
   }
 
@@ -399,11 +396,11 @@ export class WorkloadManager {
       const whyUnsaved = this.#table.saved.whyUnsaved(record)
       const isRestarted = record.restart !== "no" && this.#table.stateOf(record).is("up")
       const problems = [
-        ...(isRestarted ? failingProblems(record, readCommandState(this.#options.runDir, record)) : []),
+        ...(isRestarted ? failingProblems(record, readCommandState(this.options.runDir, record)) : []),
         ...(record.status === "running" ? this.#problemsOf(record) : problemsWhileExited()),
         ...(whyUnsaved ? [unsavedProblem(record, whyUnsaved)] : []),
       ]
-      return hasLostTenant(record, this.#options) ? [] : problems.map((each) => problemOfTenant(each, record.tenant))
+      return hasLostTenant(record, this.options) ? [] : problems.map((each) => problemOfTenant(each, record.tenant))
     })
   }
 
@@ -412,19 +409,19 @@ export class WorkloadManager {
     const ofNetworks = networks.problems(record)
     const state = this.#table.stateOf(record)
     // The reason of the last attempt holds during the next one, until that attempt has got an endpoint.
-    const isRetrying = state.is("starting") && this.#options.restoredEndpoints.of(record).length === 0
+    const isRetrying = state.is("starting") && this.options.restoredEndpoints.of(record).length === 0
     const hasFailedToStart = record.reason !== null && (state.is("waiting") || isRetrying)
     return [
       ...(this.#isPaused(record) ? [pausedProblem(record)] : []),
       ...(hasFailedToStart && ofNetworks.length === 0 ? [notRestoredProblem(record)] : ofNetworks),
       ...namespaces.problems(record),
-      ...unforwardedRoutes(record, this.#options.clusterState),
+      ...unforwardedRoutes(record, this.options.clusterState),
     ]
   }
 
   log(workload: WorkloadName): { path: string; isGrowing: () => boolean } {
     const record = this.#find(workload)
-    return { path: new WorkloadPaths(this.#options.runDir, record).log, isGrowing: () => record.status === "running" }
+    return { path: new WorkloadPaths(this.options.runDir, record).log, isGrowing: () => record.status === "running" }
   }
 
   /**
@@ -432,20 +429,20 @@ export class WorkloadManager {
    * workloads were loaded.
    */
   tenantsChanged(): void {
-    const { log } = this.#options
+    const { log } = this.options
     this.eraseForeignRecords().catch((error) => log.error("cannot remove a workload", { why: messageOf(error) }))
   }
 
   /** The workloads that `eraseForeignRecords` has yet to remove. */
   recordsOfLostTenants(): WorkloadRecord[] {
-    return this.#table.all().filter((record) => hasLostTenant(record, this.#options))
+    return this.#table.all().filter((record) => hasLostTenant(record, this.options))
   }
 
   async #removeOfLostTenants(): Promise<void> {
     if (this.recordsOfLostTenants().length === 0 || !(await this.lifecycle.networks.catchUp())) return
     const discard = (record: WorkloadRecord) => {
       const message = "removing a workload: its tenant was removed, or is not this node's any more"
-      this.#options.log.warn(message, { workload: localName(record) })
+      this.options.log.warn(message, { workload: localName(record) })
       // The removal of a tenant waits only a limited time for the nodes.
       return this.#discard(record, Math.min(record.stopTimeoutMs ?? STOP_GRACE_MS, STOP_GRACE_MS))
     }
@@ -457,18 +454,18 @@ export class WorkloadManager {
     try {
       for (const record of this.#table.running()) update(record)
     } catch (error) {
-      this.#options.log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
+      this.options.log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
     }
   }
 
   #recordsOf(tenant: string): WorkloadRecord[] {
-    const isOwn = (record: WorkloadRecord) => tenantOf(record) === tenant && !hasLostTenant(record, this.#options)
+    const isOwn = (record: WorkloadRecord) => tenantOf(record) === tenant && !hasLostTenant(record, this.options)
     return this.#table.all().filter((record) => tenant === ALL_TENANTS || isOwn(record))
   }
 
   #get(workload: WorkloadName): WorkloadRecord | undefined {
     const record = this.#table.get(workload)
-    return record && !hasLostTenant(record, this.#options) ? record : undefined
+    return record && !hasLostTenant(record, this.options) ? record : undefined
   }
 
   /** Finds a workload by its name, its id, or the beginning of its id. Errors: workload_not_found. */

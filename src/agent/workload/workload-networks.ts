@@ -51,28 +51,26 @@ const CATCH_UP_RETRY_MS = 250
 const ADDRESS_REFUSALS = ["address_taken", "address_invalid", "mac_taken"]
 
 export class WorkloadNetworks {
-  readonly #deps: WorkloadOptions
   readonly #failures = new WeakMap<WorkloadRecord, string>()
   readonly #changes = new KeyedQueue()
   readonly #retries = new Map<WorkloadRecord, () => void>()
   readonly #unsaved = new Set<WorkloadRecord>()
-  readonly #catchUpOnce = new Job(() => this.#deps.catchUp(), { isDeferred: true }).run
+  readonly #catchUpOnce = new Job(() => this.deps.catchUp(), { isDeferred: true }).run
   #isSynced = false
   #isClosed = false
 
   constructor(
-    options: WorkloadOptions,
+    private readonly deps: WorkloadOptions,
     private readonly table: WorkloadTable,
     private readonly etcFiles: EtcFiles,
   ) {
-    this.#deps = options
-    options.edge.lacksClosure = (endpoint) => {
+    deps.edge.lacksClosure = (endpoint) => {
       const record = kindOf(endpoint) === "workload" && table.get(workloadOf(endpoint))
       // During a connect, the record does not list the endpoint's network yet.
       if (!record || record.networks.every(({ id }) => id === endpoint.networkId)) return false
       return this.#missingClosure(record) !== undefined
     }
-    void options.synced.then(() => {
+    void deps.synced.then(() => {
       this.#isSynced = true
     })
   }
@@ -89,7 +87,7 @@ export class WorkloadNetworks {
    */
   async withdrawLeftovers(record: WorkloadRecord): Promise<void> {
     if (!this.#isSynced) await this.#catchUpOnce()
-    await this.#deps.endpoints.withdrawWorkload(record)
+    await this.deps.endpoints.withdrawWorkload(record)
   }
 
   /**
@@ -98,21 +96,21 @@ export class WorkloadNetworks {
    * `refusalOf` if no other network remains or egress would open, no_server, and those of creating endpoints.
    */
   async join(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
-    const { restoredEndpoints } = this.#deps
+    const { restoredEndpoints } = this.deps
     if (restored) {
       this.#contain(record)
       if (restoredEndpoints.of(record).length === 0) await this.#awaitClusterState()
       restoredEndpoints.rebind([record], false)
       if (restoredEndpoints.of(record).length > 0) return void restoredEndpoints.record(record)
     }
-    if (hasLostTenant(record, this.#deps)) throw notFound("tenant", tenantOf(record))
+    if (hasLostTenant(record, this.deps)) throw notFound("tenant", tenantOf(record))
     this.#contain(record)
     this.#follow(record)
     const missing = restored ? this.#awaited(record) : this.#missing(record)
     const required = missing.filter(({ reference }) => !reference.optional)
     const gone = required.find(({ obstacle }) => obstacle === "gone")
     if (gone)
-      throw notFound("network", gone.reference.name, this.#deps.clusterState.of(tenantOf(record)).namesOf("networks"))
+      throw notFound("network", gone.reference.name, this.deps.clusterState.of(tenantOf(record)).namesOf("networks"))
     const joinable = missing.filter(({ obstacle }) => obstacle === null)
     const needed =
       joinable.length === 0
@@ -131,13 +129,13 @@ export class WorkloadNetworks {
   /** Fails if the cluster or this node would refuse the endpoints of a new workload that replaces one of its name. */
   checkReplacement(record: WorkloadRecord): Promise<void> {
     const interfaces = record.networks.map((reference) => ({
-      network: this.#deps.clusterState.get("networks", reference.id),
+      network: this.deps.clusterState.get("networks", reference.id),
       ifname: reference.ifname,
       egress: reference.egress,
       ...reference.requested,
     }))
     const ifnames = interfaces.map(({ ifname }) => ifname)
-    return this.#deps.endpoints.checkReplacement({
+    return this.deps.endpoints.checkReplacement({
       ...record,
       workload: record.name,
       interfaces,
@@ -190,7 +188,7 @@ export class WorkloadNetworks {
    */
   describe(record: WorkloadRecord, connection?: Connection): void {
     if (record.status === "exited") return
-    describeEndpoints(record, this.#endpointsOf(record), this.#deps.clusterState, connection)
+    describeEndpoints(record, this.#endpointsOf(record), this.deps.clusterState, connection)
     this.table.save(record)
     this.etcFiles.refresh(record)
     if (connection) this.#admitSubnets(record)
@@ -209,7 +207,7 @@ export class WorkloadNetworks {
   }
 
   problems(record: WorkloadRecord): Problem[] {
-    const missing = this.#deps.clusterState.revision === 0 ? [] : this.#awaited(record)
+    const missing = this.deps.clusterState.revision === 0 ? [] : this.#awaited(record)
     const problems = [
       ...missing.flatMap((each) => missingNetworkProblems(record, each)),
       ...this.#changedAddresses(record, record.networks),
@@ -231,7 +229,7 @@ export class WorkloadNetworks {
 
   /** Many descriptions may change at once, so each is saved in a turn of the event loop of its own. */
   #follow(record: WorkloadRecord): void {
-    if (this.#isClosed || !followNetworks(record, this.#endpointsOf(record), this.#deps.clusterState)) return
+    if (this.#isClosed || !followNetworks(record, this.#endpointsOf(record), this.deps.clusterState)) return
     this.#unsaved.add(record)
     void takeTurn().then(() => this.#saveFollowed(record))
   }
@@ -244,7 +242,7 @@ export class WorkloadNetworks {
     this.#retries.get(record)?.()
     this.#retries.delete(record)
     if (!this.#isSynced || this.#isClosed || !this.table.stateOf(record).is("up")) return
-    const { endpoints, clock } = this.#deps
+    const { endpoints, clock } = this.deps
     const failures: string[] = []
     const attempt = (what: string, step: Promise<void>) =>
       step.catch((error) => void failures.push(`${what}: ${asOvlError(error).message}`))
@@ -254,7 +252,7 @@ export class WorkloadNetworks {
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     const wanted = { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }
     const closure = this.#missingClosure(record)
-    this.#deps.edge.refresh(this.#endpointsOf(record))
+    this.deps.edge.refresh(this.#endpointsOf(record))
     if (closure) await attempt("cannot give up its egress interface", endpoints.mover.withhold(record))
     else await attempt(lacks, endpoints.mover.restore(record, wanted))
     if (failures.length > 0 && !this.#isClosed)
@@ -264,14 +262,14 @@ export class WorkloadNetworks {
       )
     else if (closure && this.#endpointsOf(record).length > 0)
       failures.push(`${lacks} while it lacks network ${closure.reference.name}, which had closed egress`)
-    else if (lostPorts(record, this.#deps)) failures.push(`${lacks}: none of its networks has egress`)
+    else if (lostPorts(record, this.deps)) failures.push(`${lacks}: none of its networks has egress`)
     if (failures.length > 0) this.#failures.set(record, failures.join("; "))
     else this.#failures.delete(record)
   }
 
   /** Gives the workload's labels to endpoints that a release up to 0.6.0 has created without them. */
   async #restoreLabels(record: WorkloadRecord, labels: Labels): Promise<void> {
-    const { clusterState, cluster } = this.#deps
+    const { clusterState, cluster } = this.deps
     const bare = this.#endpointsOf(record).filter((each) => !each.labels)
     if (bare.length === 0) return
     const labelsOn = (networkId: string) => endpointLabels(labels, clusterState.networks.get(networkId), record.name)
@@ -281,15 +279,15 @@ export class WorkloadNetworks {
   }
 
   async #joinAwaited(record: WorkloadRecord): Promise<void> {
-    const { restoredEndpoints } = this.#deps
-    if (hasLostTenant(record, this.#deps)) return
+    const { restoredEndpoints } = this.deps
+    if (hasLostTenant(record, this.deps)) return
     this.#contain(record)
     if (this.#awaited(record).every(({ obstacle }) => obstacle !== null)) return
     // The cluster state of a server that has just started may have an earlier network of that name, or lack the
     // endpoint.
     if (!(await this.#catchUpOnce())) throw noServer()
     await takeTurn()
-    if (this.#isClosed || !this.table.stateOf(record).is("up") || hasLostTenant(record, this.#deps)) return
+    if (this.#isClosed || !this.table.stateOf(record).is("up") || hasLostTenant(record, this.deps)) return
     restoredEndpoints.rebind([record], false)
     await restoredEndpoints.settled()
     await this.#joinEach(record)
@@ -302,7 +300,7 @@ export class WorkloadNetworks {
   async #joinEach(record: WorkloadRecord): Promise<void> {
     const errors: unknown[] = []
     const { closing = [], open = [] } = Object.groupBy(record.networks, (each) =>
-      (this.#deps.clusterState.networks.get(each.id) ?? each).closedEgress ? "closing" : "open",
+      (this.deps.clusterState.networks.get(each.id) ?? each).closedEgress ? "closing" : "open",
     )
     for (const { name } of [...closing, ...open]) {
       // The cluster state may have changed while an earlier network was joined.
@@ -313,25 +311,25 @@ export class WorkloadNetworks {
     this.etcFiles.refresh(record)
     if (errors.length > 0) throw errors[0]
     // A workload has IPv6 egress if any of its networks has IPv6.
-    if (record.networks.length > 1) await this.#deps.endpoints.renumberEgress()
+    if (record.networks.length > 1) await this.deps.endpoints.renumberEgress()
   }
 
   #endpointsOf(record: WorkloadRecord): EndpointRecord[] {
-    return record.status === "running" ? this.#deps.restoredEndpoints.of(record) : []
+    return record.status === "running" ? this.deps.restoredEndpoints.of(record) : []
   }
 
   #missing(record: WorkloadRecord): MissingNetwork[] {
-    return missingNetworks(record, this.#endpointsOf(record), this.#deps.clusterState)
+    return missingNetworks(record, this.#endpointsOf(record), this.deps.clusterState)
   }
 
   #missingClosure(record: WorkloadRecord): MissingNetwork | undefined {
-    const joined = this.#endpointsOf(record).map(({ networkId }) => this.#deps.clusterState.networks.get(networkId))
+    const joined = this.#endpointsOf(record).map(({ networkId }) => this.deps.clusterState.networks.get(networkId))
     return missingClosure(this.#missing(record), joined)
   }
 
   /** The missing networks, except those on which the workload's endpoint was taken over: only a user brings these back. */
   #awaited(record: WorkloadRecord): MissingNetwork[] {
-    return this.#missing(record).filter(({ reference }) => !this.#deps.taken.has(record.name, reference.id))
+    return this.#missing(record).filter(({ reference }) => !this.deps.taken.has(record.name, reference.id))
   }
 
   /**
@@ -363,7 +361,7 @@ export class WorkloadNetworks {
     for (let index = 0; index < tries; index++) {
       const interfaces = wanted.map(({ choices, ...each }) => ({ ...each, ...(choices[index] ?? choices.at(-1)!) }))
       try {
-        await this.#deps.endpoints.createForWorkload({ ...request, interfaces })
+        await this.deps.endpoints.createForWorkload({ ...request, interfaces })
         break
       } catch (error) {
         if (index === tries - 1 || !ADDRESS_REFUSALS.includes(asOvlError(error).code)) throw error
@@ -392,16 +390,16 @@ export class WorkloadNetworks {
       return endpoint ? { ...each, requested: heldBy(endpoint, each.requested), optional: undefined } : each
     })
     record.egressIfname ??= endpoints.find(({ egress }) => egress)?.egress?.ifname ?? null
-    followNetworks(record, endpoints, this.#deps.clusterState)
+    followNetworks(record, endpoints, this.deps.clusterState)
     this.table.save(record)
     this.etcFiles.refresh(record)
   }
 
   /** Keeps packets to the subnets of lost secure networks off the default route. */
   #contain(record: WorkloadRecord): void {
-    const lost = lostSecureSubnets(record, this.#deps.clusterState)
+    const lost = lostSecureSubnets(record, this.deps.clusterState)
     if (lost.length === 0) return
-    this.#deps.kernel.tunnel.containSubnets(record.netns, lost, true)
+    this.deps.kernel.tunnel.containSubnets(record.netns, lost, true)
     this.#admitSubnets(record)
   }
 
@@ -410,19 +408,19 @@ export class WorkloadNetworks {
    * got a further network, or `#contain` has blocked a subnet.
    */
   #admitSubnets({ netns, networks }: WorkloadRecord): void {
-    const subnets = networks.flatMap(({ id }) => subnetsOf(this.#deps.clusterState, id))
-    this.#deps.kernel.tunnel.admitSubnets(netns, subnets, "wider")
+    const subnets = networks.flatMap(({ id }) => subnetsOf(this.deps.clusterState, id))
+    this.deps.kernel.tunnel.admitSubnets(netns, subnets, "wider")
   }
 
   /** Waits until the cluster state has caught up with the leader. Resolves with false if the daemon stops first. */
   async catchUp(): Promise<boolean> {
-    await this.#deps.synced
-    while (!this.#isClosed && !(await this.#catchUpOnce())) await sleep(this.#deps.clock, CATCH_UP_RETRY_MS)
+    await this.deps.synced
+    while (!this.#isClosed && !(await this.#catchUpOnce())) await sleep(this.deps.clock, CATCH_UP_RETRY_MS)
     return !this.#isClosed
   }
 
   async #awaitClusterState(): Promise<void> {
-    await waitAtMost(this.#deps.clock, FIRST_CLUSTER_STATE_WAIT_MS, this.#deps.synced)
+    await waitAtMost(this.deps.clock, FIRST_CLUSTER_STATE_WAIT_MS, this.deps.synced)
     if (!this.#isSynced) throw noServer()
   }
 }

@@ -42,25 +42,22 @@ type Task = "namespace" | "start" | "limits" | "restore" | "end"
 export class WorkloadState {
   /** Starts the next attempt at once. It does nothing unless the workload is waiting. */
   wake = () => {}
-  #phase: Phase
   readonly #tasks = new Map<Task, Promise<void>>()
 
   constructor(
     private readonly record: Pick<WorkloadRecord, "status">,
-    phase: Phase = record.status === "exited" ? "exited" : "found",
-  ) {
-    this.#phase = phase
-  }
+    private phase: Phase = record.status === "exited" ? "exited" : "found",
+  ) {}
 
   is(...phases: Phase[]): boolean {
-    return phases.includes(this.#phase)
+    return phases.includes(this.phase)
   }
 
   /** Returns false if the present phase does not accept the event. The record's `status` follows the phase. */
   on(event: WorkloadEvent): boolean {
     const { from, to } = TRANSITIONS[event]
     if (!this.is(...from)) return false
-    this.#phase = to
+    this.phase = to
     if (to === "exited") this.record.status = "exited"
     return true
   }

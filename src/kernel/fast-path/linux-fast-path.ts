@@ -53,8 +53,6 @@ interface Installed extends Settings {
 }
 
 export class LinuxFastPath implements FastPathDriver {
-  readonly #context: TableContext
-  readonly #beforeRemoval: (ns: NamespacePath) => void
   /**
    * The installed fast path table of each namespace. The key is the `RulesetHandle`, because a namespace that is created
    * again has a new one.
@@ -64,10 +62,10 @@ export class LinuxFastPath implements FastPathDriver {
   readonly #refusals = new Map<boolean, string | null>()
 
   /** `beforeRemoval` is called while the table's record of flows can still be read. */
-  constructor(context: TableContext, beforeRemoval: (ns: NamespacePath) => void) {
-    this.#context = context
-    this.#beforeRemoval = beforeRemoval
-  }
+  constructor(
+    private readonly context: TableContext,
+    private readonly beforeRemoval: (ns: NamespacePath) => void,
+  ) {}
 
   foreignTable(ns: NamespacePath): string | undefined {
     return this.#in(ns, ({ ruleset }) => tableNames(ruleset.socket)).find((name) => !BYPASSED_TABLES.has(name))
@@ -88,7 +86,7 @@ export class LinuxFastPath implements FastPathDriver {
    * every namespace has, and an empty table, which forwards nothing.
    */
   #try(ns: NamespacePath, isClosed: boolean): string | null {
-    const table = networkTable(this.#context, baseTable(isClosed, "lo"), "shortcut_refused")(ns)
+    const table = networkTable(this.context, baseTable(isClosed, "lo"), "shortcut_refused")(ns)
     try {
       table.replace(sharedContents({ isClosed, vxlanIndex: 1, generation: 0 }))
       table.replace(null)
@@ -142,8 +140,8 @@ export class LinuxFastPath implements FastPathDriver {
   remove(ns: NamespacePath): void {
     const installed = tryOr(undefined, () => this.#find(ns))
     if (!installed) return
-    if (installed.isClosed) this.#beforeRemoval(ns)
-    this.#context.namespaces.with(ns, ({ ruleset }) => {
+    if (installed.isClosed) this.beforeRemoval(ns)
+    this.context.namespaces.with(ns, ({ ruleset }) => {
       this.#installed.delete(ruleset)
       try {
         this.#table(ns, installed).replace(null)
@@ -207,12 +205,12 @@ export class LinuxFastPath implements FastPathDriver {
   }
 
   #table(ns: NamespacePath, { isClosed }: Settings): OwnedTable {
-    return networkTable(this.#context, baseTable(isClosed), "shortcut_refused")(ns)
+    return networkTable(this.context, baseTable(isClosed), "shortcut_refused")(ns)
   }
 
   #find(ns: NamespacePath): Installed | undefined {
     const find = ({ ruleset }: OpenNamespace) => (ruleset.hasOwner ? this.#installed.get(ruleset) : undefined)
-    return this.#context.namespaces.with(ns, find) ?? undefined
+    return this.context.namespaces.with(ns, find) ?? undefined
   }
 
   #require(ns: NamespacePath): Installed {
@@ -222,7 +220,7 @@ export class LinuxFastPath implements FastPathDriver {
   }
 
   #in<T>(ns: NamespacePath, use: (open: OpenNamespace) => T): T {
-    const result = this.#context.namespaces.with(ns, (open) => ({ value: use(open) }))
+    const result = this.context.namespaces.with(ns, (open) => ({ value: use(open) }))
     if (result === null) throw namespaceNotFound(ns)
     return result.value
   }

@@ -10,11 +10,8 @@ export class LegacyRulesPoller {
    */
   #text: string | null = null
   #isReading = false
-  readonly #onChanged: () => void
 
-  constructor(onChanged: () => void) {
-    this.#onChanged = onChanged
-  }
+  constructor(private readonly onChanged: () => void) {}
 
   /** Reads the rules in the background, unless the last reading still runs. ovl's own changes are reported too. */
   poll(): void {
@@ -26,7 +23,7 @@ export class LegacyRulesPoller {
     this.#isReading = true
     this.#text = yield* readRulesText()
     this.#isReading = false
-    if (this.#text !== before) this.#onChanged()
+    if (this.#text !== before) this.onChanged()
   }
 }
 

@@ -23,19 +23,16 @@ function tableOf(mtu: number | null): Table {
 }
 
 export class SegmentLimit {
-  readonly #context: TableContext
   /** The index of the device to which each namespace's chain is attached. Some kernels keep a chain whose device is gone. */
   readonly #attachedTo = new WeakMap<RulesetHandle, number>()
 
-  constructor(context: TableContext) {
-    this.#context = context
-  }
+  constructor(private readonly context: TableContext) {}
 
   /** Implements `TunnelDriver.limitSegments`. */
   apply(ns: NamespacePath, mtu: number | null): void {
-    this.#context.namespaces.with(ns, ({ socket, ruleset }) => {
+    this.context.namespaces.with(ns, ({ socket, ruleset }) => {
       const index = link.indexOf(socket, VXLAN_NAME)
-      const table = new OwnedTable(ns, tableOf(index === null ? null : mtu), { context: this.#context })
+      const table = new OwnedTable(ns, tableOf(index === null ? null : mtu), { context: this.context })
       if (index === this.#attachedTo.get(ruleset)) table.ensure()
       else table.replace()
       if (index !== null) this.#attachedTo.set(ruleset, index)

@@ -33,15 +33,13 @@ const HOST_SYSCTLS = [
 ]
 
 export class SysctlPoller {
-  readonly #remembered: () => readonly string[]
   /** The open sysctls of each namespace of a network's bridge. The namespace that was read longest ago comes first. */
   readonly #hidden = new Map<NamespacePath, OpenSysctls>()
   #host: { keys: string; sysctls: OpenSysctls }
   #hasBridgeFilters = hasBridgeFilters()
 
   /** `remembered` returns the host's sysctl keys that ovl has changed. */
-  constructor(remembered: () => readonly string[]) {
-    this.#remembered = remembered
+  constructor(private readonly remembered: () => readonly string[]) {
     this.#host = this.#openHost()
   }
 
@@ -87,14 +85,14 @@ export class SysctlPoller {
 
   #pollHost(): boolean {
     const { keys, sysctls } = this.#host
-    if (keys === this.#remembered().join() && !sysctls.haveChanged() && !sysctls.haveAppeared()) return false
+    if (keys === this.remembered().join() && !sysctls.haveChanged() && !sysctls.haveAppeared()) return false
     this.#host = this.#openHost()
     sysctls.close()
     return true
   }
 
   #openHost(): { keys: string; sysctls: OpenSysctls } {
-    const remembered = this.#remembered()
+    const remembered = this.remembered()
     return { keys: remembered.join(), sysctls: new OpenSysctls(HOST_NAMESPACE, [...HOST_SYSCTLS, ...remembered]) }
   }
 }

@@ -11,17 +11,15 @@ const LINKS_FOLLOWED_MAX = 8
 const EVENTS_BYTES = 4_096
 
 export class FileReplacements {
-  readonly #paths: readonly string[]
-  readonly #events: number
   /** The inotify descriptor. It stays open between waits, since closing such a descriptor blocks. */
   #fd: number | null = null
   #cancelWait: () => void = () => {}
 
   /** `events` are the changes of an entry that count. */
-  constructor(paths: readonly string[], events = ENTRY_CHANGES) {
-    this.#events = events
-    this.#paths = paths
-  }
+  constructor(
+    private readonly paths: readonly string[],
+    private readonly events: number = ENTRY_CHANGES,
+  ) {}
 
   /**
    * Calls `wake` once, at the next change of an entry in one of the directories, and cancels an earlier wait. Returns
@@ -33,8 +31,8 @@ export class FileReplacements {
       const fd = this.#fd ?? inotifyCreate()
       this.#fd = fd
       while (poll(fd, POLLIN, 0) & POLLIN) readSync(fd, new Uint8Array(EVENTS_BYTES))
-      const directories = new Set(this.#paths.flatMap(withLinkTargets).map((path) => dirname(path)))
-      if (![...directories].every((directory) => tryInotifyWatch(fd, directory, this.#events))) return false
+      const directories = new Set(this.paths.flatMap(withLinkTargets).map((path) => dirname(path)))
+      if (![...directories].every((directory) => tryInotifyWatch(fd, directory, this.events))) return false
       this.#cancelWait = whenReadable([fd], wake)
       return true
     } catch {

@@ -22,7 +22,6 @@ const PIDS_VALID_MS = 5_000
 const LISTEN_DELAY_MAX_MS = 1_000
 
 export class ActivatedSocket {
-  readonly #path: string
   /** The running service's descriptor of the socket. While it stays open, `wouldStartService` costs one system call. */
   #served: { pid: number; fd: string; target: string } | null = null
   /**
@@ -31,9 +30,7 @@ export class ActivatedSocket {
    */
   #unrelated = { pids: new Set<number>(), targets: "", at: 0 }
 
-  constructor(path: string) {
-    this.#path = path
-  }
+  constructor(private readonly path: string) {}
 
   /**
    * Returns true if connecting would start the service. Returns false if that is unknown because the socket's processes
@@ -43,8 +40,8 @@ export class ActivatedSocket {
     const served = this.#served
     if (served && targetOf(served.pid, served.fd) === served.target) return false
     this.#served = null
-    const targets = listenersAt(this.#path)
-    return targets.length > 0 ? this.#hasOnlyActivators(targets) : isNew(this.#path)
+    const targets = listenersAt(this.path)
+    return targets.length > 0 ? this.#hasOnlyActivators(targets) : isNew(this.path)
   }
 
   #hasOnlyActivators(targets: readonly string[]): boolean {

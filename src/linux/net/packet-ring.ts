@@ -72,18 +72,16 @@ export interface RingFrame {
 export class PacketRing {
   #next = 0
   #open = true
-  readonly fd: number
-  readonly #memory: Uint8Array
   readonly #view: DataView
   readonly #words: Int32Array
-  readonly #blocks: number
 
-  private constructor(fd: number, memory: Uint8Array, blocks: number) {
-    this.fd = fd
-    this.#memory = memory
+  private constructor(
+    readonly fd: number,
+    private readonly memory: Uint8Array,
+    private readonly blocks: number,
+  ) {
     this.#view = new DataView(memory.buffer)
     this.#words = new Int32Array(memory.buffer)
-    this.#blocks = blocks
   }
 
   /** Starts a capture. Throws `not_found` (ENODEV) if there is no such interface. */
@@ -102,7 +100,7 @@ export class PacketRing {
   }
 
   /** Passes on the frames of up to `blocks` blocks. Returns how many blocks there were. */
-  read(onFrame: (frame: RingFrame) => void, blocks: number = this.#blocks): number {
+  read(onFrame: (frame: RingFrame) => void, blocks: number = this.blocks): number {
     let count = 0
     while (count < blocks) {
       const at = this.#next * BLOCK_BYTES
@@ -110,7 +108,7 @@ export class PacketRing {
       if ((Atomics.load(this.#words, (at + BLOCK_STATUS) / 4) & TP_STATUS_USER) === 0) break
       this.#readBlock(at, onFrame)
       Atomics.store(this.#words, (at + BLOCK_STATUS) / 4, 0)
-      this.#next = (this.#next + 1) % this.#blocks
+      this.#next = (this.#next + 1) % this.blocks
       count++
     }
     return count
@@ -130,7 +128,7 @@ export class PacketRing {
         outgoing: view.getUint8(at + FRAME_HEADER_BYTES + 10) === PACKET_OUTGOING,
         time: BigInt(view.getUint32(at + 4, true)) * 1_000_000_000n + BigInt(view.getUint32(at + 8, true)),
         length: view.getUint32(at + 16, true) + added,
-        bytes: this.#memory.subarray(start - added, start + view.getUint32(at + 12, true)),
+        bytes: this.memory.subarray(start - added, start + view.getUint32(at + 12, true)),
       })
       at += view.getUint32(at, true)
     }
@@ -144,7 +142,7 @@ export class PacketRing {
     const view = this.#view
     if ((view.getUint32(at + 20, true) & TP_STATUS_VLAN_VALID) === 0) return 0
     const typeAt = start + ETHERNET_BYTES - 2
-    this.#memory.copyWithin(start - VLAN_TAG_BYTES, start, typeAt)
+    this.memory.copyWithin(start - VLAN_TAG_BYTES, start, typeAt)
     view.setUint16(typeAt - VLAN_TAG_BYTES, view.getUint16(at + 36, true))
     view.setUint16(typeAt - 2, view.getUint32(at + 32, true))
     return VLAN_TAG_BYTES
@@ -155,7 +153,7 @@ export class PacketRing {
    * leaves 16 bytes there (tpacket_rcv in net/packet/af_packet.c).
    */
   #addHeader(at: number, start: number): number {
-    this.#memory.fill(0, start - ETHERNET_BYTES, start)
+    this.memory.fill(0, start - ETHERNET_BYTES, start)
     this.#view.setUint16(start - 2, this.#view.getUint16(at + FRAME_HEADER_BYTES + 2))
     return ETHERNET_BYTES
   }
@@ -183,7 +181,7 @@ export class PacketRing {
   close(): void {
     if (!this.#open) return
     this.#open = false
-    check(libc().calls.munmap(ptr(this.#memory), this.#memory.byteLength), "munmap")
+    check(libc().calls.munmap(ptr(this.memory), this.memory.byteLength), "munmap")
     close(this.fd)
   }
 }

@@ -42,21 +42,19 @@ interface Qualifiers {
 }
 
 class Parser {
-  readonly #words: readonly string[]
-  readonly #resolve: ResolveHost
   #at = 0
   #terms = 0
   /** The qualifiers of the last term. They also apply to a value that follows alone, as in `port 80 or 443`. */
   #qualifiers: Qualifiers | null = null
 
-  constructor(words: readonly string[], resolve: ResolveHost) {
-    this.#words = words
-    this.#resolve = resolve
-  }
+  constructor(
+    private readonly words: readonly string[],
+    private readonly resolve: ResolveHost,
+  ) {}
 
   whole(): Expression {
     const expression = this.#sequence()
-    if (this.#at < this.#words.length) throw invalid(`unexpected ${JSON.stringify(this.#words[this.#at])}`)
+    if (this.#at < this.words.length) throw invalid(`unexpected ${JSON.stringify(this.words[this.#at])}`)
     return expression
   }
 
@@ -88,7 +86,7 @@ class Parser {
       this.#qualifiers = null
       return this.#counted({ kind: "protocol", protocol })
     }
-    const value = this.#words[this.#at++]
+    const value = this.words[this.#at++]
     if (value === undefined) throw invalid(what === null ? "it ends too early" : `${what} needs a value`)
     if (this.#qualifiers === null) throw invalid(`unknown word ${JSON.stringify(value)}`)
     return this.#comparison(this.#qualifiers, value)
@@ -116,13 +114,13 @@ class Parser {
   #hosts(value: string): Ip[] {
     const ip = parseIp(value)
     if (ip) return [ip]
-    const found = (this.#resolve(value) ?? []).map((address) => parseIp(address)!)
+    const found = (this.resolve(value) ?? []).map((address) => parseIp(address)!)
     if (found.length === 0) throw invalid(`host ${JSON.stringify(value)} is neither an address nor a workload`)
     return found
   }
 
   #take<Word extends string>(words: readonly Word[]): Word | null {
-    const word = words.find((each) => each === this.#words[this.#at])
+    const word = words.find((each) => each === this.words[this.#at])
     if (word === undefined) return null
     this.#at++
     return word

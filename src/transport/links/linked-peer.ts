@@ -37,7 +37,6 @@ export interface LinkedPeerOptions {
 }
 
 export class LinkedPeer {
-  readonly #deps: LinkedPeerOptions
   readonly #sockets: readonly [LoopbackSocket, LoopbackSocket]
   /**
    * The links to the peer, newest last. The newest link carries outgoing packets, because an older link may be dead.
@@ -47,17 +46,16 @@ export class LinkedPeer {
   #cancelWait: (() => void) | null = null
 
   /** Opens the two loopback sockets. Throws `LinuxError`. */
-  constructor(options: LinkedPeerOptions) {
-    this.#deps = options
-    const main = openDeviceSocket(options, 0)
+  constructor(private readonly deps: LinkedPeerOptions) {
+    const main = openDeviceSocket(deps, 0)
     try {
-      this.#sockets = [main, openDeviceSocket(options, 1)]
+      this.#sockets = [main, openDeviceSocket(deps, 1)]
     } catch (error) {
       main.close()
       throw error
     }
-    this.#poll = new Timer(options.clock, () => options.pump.request(this))
-    options.pump.request(this)
+    this.#poll = new Timer(deps.clock, () => deps.pump.request(this))
+    deps.pump.request(this)
   }
 
   get links(): ReadonlyMap<Opener, PacketLink> {
@@ -65,13 +63,13 @@ export class LinkedPeer {
   }
 
   endpoint(device: Device): string {
-    return `${this.#deps.address.join(".")}:${this.#sockets[device].port}`
+    return `${this.deps.address.join(".")}:${this.#sockets[device].port}`
   }
 
   /** Adds a link over the carrier, and ends any earlier link that the same side opened. */
   add(opener: Opener, carrier: LinkCarrier): PacketLink {
     const earlier = this.#links.get(opener)
-    const link = new PacketLink(carrier, this.#deps.pump, this.#deps.clock)
+    const link = new PacketLink(carrier, this.deps.pump, this.deps.clock)
     this.remove(opener)
     this.#links.set(opener, link)
     earlier?.carrier.end()
@@ -85,7 +83,7 @@ export class LinkedPeer {
 
   /** Closes the loopback sockets. Call once, after the last link was removed. */
   close(): void {
-    this.#deps.pump.cancel(this)
+    this.deps.pump.cancel(this)
     this.#poll.close()
     this.#cancelWait?.()
     for (const socket of this.#sockets) socket.close()
@@ -105,7 +103,7 @@ export class LinkedPeer {
     }
     for (const link of links) link.flush()
     if (this.#poll.isClosed) return moved
-    if (hasMore) this.#deps.pump.request(this)
+    if (hasMore) this.deps.pump.request(this)
     else if (moved >= BULK_PACKETS) this.#poll.setUnlessPending(POLL_MS)
     else if (!this.#poll.isPending) this.#waitForPackets()
     return moved
@@ -113,7 +111,7 @@ export class LinkedPeer {
 
   /** Delivers packets received on the link to the local WireGuard. Returns the number of packets. */
   #deliver(link: PacketLink): number {
-    const { wireguardPorts, pump } = this.#deps
+    const { wireguardPorts, pump } = this.deps
     let moved = 0
     while (moved < DATAGRAMS_MAX && link.hasReceived) {
       for (const { from, to, bytes, segmentBytes, packets } of link.take()!.runs) {
@@ -128,7 +126,7 @@ export class LinkedPeer {
 
   /** Forwards packets from the local WireGuard to the newest link. Returns the number of packets read. */
   #forward(to: Device): number {
-    const { wireguardPorts, pump } = this.#deps
+    const { wireguardPorts, pump } = this.deps
     const link = [...this.#links.values()].at(-1)!
     const { count, dropped } = this.#sockets[to].receive((packet, sourcePort) => {
       const from = wireguardPorts.indexOf(sourcePort)
@@ -142,7 +140,7 @@ export class LinkedPeer {
   #waitForPackets(): void {
     const wake = () => {
       this.#cancelWait = null
-      this.#deps.pump.request(this)
+      this.deps.pump.request(this)
     }
     try {
       this.#cancelWait ??= whenReadable([this.#sockets[0].fd, this.#sockets[1].fd], wake)

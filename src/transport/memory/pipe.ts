@@ -37,8 +37,6 @@ export function pipePair(address: string, from: string, schedule: Schedule): [Pi
 }
 
 class PipeEnd implements Wire {
-  readonly address: string
-  readonly #schedule: Schedule
   #other: PipeEnd = this
   /** Data for this end that are not delivered yet; null marks the end of the connection. */
   #inbox: (Sent | null)[] = []
@@ -50,10 +48,10 @@ class PipeEnd implements Wire {
   #onBytes: ((bytes: Uint8Array) => void) | null = null
   readonly #onGone: ((error?: OvlError) => void)[] = []
 
-  constructor(address: string, schedule: Schedule) {
-    this.address = address
-    this.#schedule = schedule
-  }
+  constructor(
+    readonly address: string,
+    private readonly schedule: Schedule,
+  ) {}
 
   connectTo(other: PipeEnd): void {
     this.#other = other
@@ -81,7 +79,7 @@ class PipeEnd implements Wire {
   }
 
   soon(callback: () => void): void {
-    this.#schedule(callback)
+    this.schedule(callback)
   }
 
   attach(onBytes: (bytes: Uint8Array) => void, onGone: (error?: OvlError) => void): void {
@@ -110,7 +108,7 @@ class PipeEnd implements Wire {
     if (this.#gone) return
     this.#gone = true
     this.#clear()
-    this.#schedule(() => {
+    this.schedule(() => {
       for (const callback of this.#onGone.splice(0)) callback()
     })
   }
@@ -131,7 +129,7 @@ class PipeEnd implements Wire {
   #deliverNext(): void {
     if (this.#scheduled || this.#inbox.length === 0) return
     this.#scheduled = true
-    this.#schedule(() => {
+    this.schedule(() => {
       this.#scheduled = false
       if (this.#frozen || this.#onBytes === null) return
       const item = this.#inbox.shift()

@@ -27,12 +27,10 @@ const RAFT_PIECE_TIMEOUT_MS = 10_000
 export class RaftTransport {
   /** Handles incoming posts and calls; `withRaft` adds it to the listener's handler. */
   readonly inbound: RaftInbound
-  readonly #options: RaftTransportOptions
   readonly #links = new Map<NodeId, RaftLink>()
   #closed = false
 
-  constructor(options: RaftTransportOptions) {
-    this.#options = options
+  constructor(private readonly options: RaftTransportOptions) {
     this.inbound = {
       posted: (kind, bytes, context) => this.#posted(kind, bytes, context),
       piece: (params, context) => this.#piece(params, context),
@@ -62,7 +60,7 @@ export class RaftTransport {
    */
   #reportLostSnapshot(raftId: NodeId): void {
     queueMicrotask(() => {
-      if (!this.#closed) this.#options.onUnreachable(raftId)
+      if (!this.#closed) this.options.onUnreachable(raftId)
     })
   }
 
@@ -77,8 +75,8 @@ export class RaftTransport {
       if (peer?.nodeId !== link.peer.nodeId || peer.address !== link.peer.address) this.#drop(link)
     }
     for (const [raftId, peer] of peers) {
-      if (peer.nodeId === this.#options.self.nodeId || this.#links.has(raftId)) continue
-      this.#links.set(raftId, new RaftLink(raftId, { nodeId: peer.nodeId, address: peer.address }, this.#options))
+      if (peer.nodeId === this.options.self.nodeId || this.#links.has(raftId)) continue
+      this.#links.set(raftId, new RaftLink(raftId, { nodeId: peer.nodeId, address: peer.address }, this.options))
     }
   }
 
@@ -114,20 +112,20 @@ export class RaftTransport {
     if (kind !== RAFT_POST_KIND) throw protocolViolation(`unknown kind of post ${kind}`)
     const server = serverOf(context)
     const message = decodeRaftMessage(bytes)
-    const { self } = this.#options
+    const { self } = this.options
     if (!isRaftIdOf(server.nodeId, message.from) || !isRaftIdOf(self.nodeId, message.to)) {
-      this.#options.log.warn("Raft message refused", { peer: server.name, from: message.from, to: message.to })
+      this.options.log.warn("Raft message refused", { peer: server.name, from: message.from, to: message.to })
       throw new OvlError("raft_message_forged", "Raft message: wrong sender or receiver", {
         hint: "a server may only send its own messages",
       })
     }
     // A server with an old configuration may write to the id that this node had before a demotion.
-    if (!this.#closed && message.to === self.raftId) this.#options.onMessage(message)
+    if (!this.#closed && message.to === self.raftId) this.options.onMessage(message)
   }
 
   async #piece(params: unknown, context: CallContext): Promise<SnapshotPiece> {
     const server = serverOf(context)
-    return await this.#options.servePiece(requestOf(params), raftIdOf(server.nodeId))
+    return await this.options.servePiece(requestOf(params), raftIdOf(server.nodeId))
   }
 }
 

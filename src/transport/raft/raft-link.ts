@@ -23,11 +23,8 @@ const RAFT_CONNECT_TIMEOUT_MS = 1_000
 const RAFT_KEEPALIVE_MS = 500
 
 export class RaftLink {
-  readonly raftId: NodeId
   /** The Raft id to which the last message went. It differs from `raftId` if the node has been demoted before. */
   #receiver: NodeId
-  readonly peer: RaftPeer
-  readonly #options: RaftTransportOptions
   readonly #control: RaftSendQueue
   readonly #entries: RaftSendQueue
   #dropped = 0
@@ -37,11 +34,12 @@ export class RaftLink {
   #reportScheduled = false
   #closed = false
 
-  constructor(raftId: NodeId, peer: RaftPeer, options: RaftTransportOptions) {
-    this.raftId = raftId
+  constructor(
+    readonly raftId: NodeId,
+    readonly peer: RaftPeer,
+    private readonly options: RaftTransportOptions,
+  ) {
     this.#receiver = raftId
-    this.peer = peer
-    this.#options = options
     this.#control = this.#createQueue((wasConnected) => wasConnected && options.onLost(raftId, peer.nodeId))
     this.#entries = this.#createQueue(() => {})
   }
@@ -49,7 +47,7 @@ export class RaftLink {
   push(message: Message): void {
     this.#receiver = message.to
     if (FRAME_HEAD_BYTES + raftMessageLength(message) > FRAME_MAX_BYTES) {
-      this.#options.log.error("Raft message exceeds the frame limit", { node: this.peer.nodeId })
+      this.options.log.error("Raft message exceeds the frame limit", { node: this.peer.nodeId })
       this.#countDropped(1)
     } else {
       const queue = message.type === "appendEntries" ? this.#entries : this.#control
@@ -80,7 +78,7 @@ export class RaftLink {
   }
 
   #createQueue(onGone: (wasConnected: boolean) => void): RaftSendQueue {
-    const { clock, random, connect, cluster } = this.#options
+    const { clock, random, connect, cluster } = this.options
     const { address, nodeId } = this.peer
     return new RaftSendQueue({
       address,
@@ -108,7 +106,7 @@ export class RaftLink {
     if (!this.#control.connected || !this.#entries.connected) return
     this.#lastError = null
     this.#loggedErrors.clear()
-    this.#options.log.info("connected to server", { node: this.peer.nodeId, address: this.#control.address })
+    this.options.log.info("connected to server", { node: this.peer.nodeId, address: this.#control.address })
   }
 
   #onDisconnected(error: OvlError): void {
@@ -116,9 +114,9 @@ export class RaftLink {
     if (this.#loggedErrors.has(error.code)) return
     this.#loggedErrors.add(error.code)
     const fields = { node: this.peer.nodeId, address: this.peer.address, reason: error.message }
-    if (error.kind !== "forbidden") return this.#options.log.info("cannot connect to server", fields)
-    this.#options.log.warn("peer connection rejected", fields)
-    this.#options.onRefused?.(this.peer.nodeId, error)
+    if (error.kind !== "forbidden") return this.options.log.info("cannot connect to server", fields)
+    this.options.log.warn("peer connection rejected", fields)
+    this.options.onRefused?.(this.peer.nodeId, error)
   }
 
   /** Counts dropped messages and reports the loss, asynchronously because messages are sent from within the driver. */
@@ -128,7 +126,7 @@ export class RaftLink {
     this.#reportScheduled = true
     queueMicrotask(() => {
       this.#reportScheduled = false
-      if (!this.#closed) this.#options.onUnreachable(this.#receiver)
+      if (!this.#closed) this.options.onUnreachable(this.#receiver)
     })
   }
 }

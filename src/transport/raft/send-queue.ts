@@ -39,7 +39,6 @@ export interface RaftSendQueueOptions {
 }
 
 export class RaftSendQueue {
-  readonly #options: RaftSendQueueOptions
   #connection: PeerConnection | null = null
   #connectedSince = 0
   #queue: Message[] = []
@@ -50,8 +49,7 @@ export class RaftSendQueue {
   #closed = false
   readonly #redial: Timer
 
-  constructor(options: RaftSendQueueOptions) {
-    this.#options = options
+  constructor(private readonly options: RaftSendQueueOptions) {
     this.#redial = new Timer(options.clock, () => this.#dial())
     this.#dial()
   }
@@ -62,7 +60,7 @@ export class RaftSendQueue {
 
   /** The address of the open connection, or the configured address while no connection is open. */
   get address(): string {
-    return this.#connection?.remote.address ?? this.#options.address
+    return this.#connection?.remote.address ?? this.options.address
   }
 
   /** Bytes that are not sent yet. */
@@ -85,7 +83,7 @@ export class RaftSendQueue {
   /** The open connection, or the result of the connection attempt in progress. */
   whenConnected(): Promise<PeerConnection> {
     if (this.#connection) return Promise.resolve(this.#connection)
-    if (this.#closed) return Promise.reject(peerClosed(this.#options.address, "that server is no longer a peer"))
+    if (this.#closed) return Promise.reject(peerClosed(this.options.address, "that server is no longer a peer"))
     this.#waiting ??= Promise.withResolvers<PeerConnection>()
     return this.#waiting.promise
   }
@@ -99,22 +97,22 @@ export class RaftSendQueue {
     connection?.close()
     this.#queue = []
     this.#queuedBytes = 0
-    this.#takeWaiting()?.reject(peerClosed(this.#options.address, "that server is no longer a peer"))
+    this.#takeWaiting()?.reject(peerClosed(this.options.address, "that server is no longer a peer"))
   }
 
   async #dial(): Promise<void> {
     try {
-      this.#useConnection(await this.#options.connect())
+      this.#useConnection(await this.options.connect())
     } catch (thrown) {
-      if (!this.#closed) this.#failed(asOvlError(thrown, `connecting to ${this.#options.address}`), false)
+      if (!this.#closed) this.#failed(asOvlError(thrown, `connecting to ${this.options.address}`), false)
     }
   }
 
   #useConnection(connection: PeerConnection): void {
     if (this.#closed) return connection.close()
     this.#connection = connection
-    this.#connectedSince = this.#options.clock.monotonic()
-    this.#options.onUp()
+    this.#connectedSince = this.options.clock.monotonic()
+    this.options.onUp()
     connection.onDrain(() => this.#sendQueued())
     connection.onClose((error) => this.#ended(connection, error))
     this.#takeWaiting()?.resolve(connection)
@@ -124,8 +122,8 @@ export class RaftSendQueue {
   #ended(connection: PeerConnection, error?: OvlError): void {
     if (this.#connection !== connection) return
     this.#connection = null
-    if (this.#options.clock.monotonic() - this.#connectedSince >= RAFT_REDIAL_MAX_MS) this.#tries = 0
-    this.#failed(error ?? peerClosed(this.#options.address), true)
+    if (this.options.clock.monotonic() - this.#connectedSince >= RAFT_REDIAL_MAX_MS) this.#tries = 0
+    this.#failed(error ?? peerClosed(this.options.address), true)
   }
 
   #failed(error: OvlError, wasConnected: boolean): void {
@@ -136,13 +134,13 @@ export class RaftSendQueue {
     this.#tries++
     this.#takeWaiting()?.reject(error)
     // Report a loss even if the queue was empty, because messages that were already sent may be lost too.
-    this.#options.onDropped(lost)
-    this.#options.onDown(error, wasConnected)
+    this.options.onDropped(lost)
+    this.options.onDown(error, wasConnected)
   }
 
   #redialMs(): number {
     const maxDelayMs = Math.min(RAFT_REDIAL_MIN_MS * 2 ** Math.min(this.#tries, 16), RAFT_REDIAL_MAX_MS)
-    const [chance = 0] = this.#options.random.bytes(1)
+    const [chance = 0] = this.options.random.bytes(1)
     return Math.max(RAFT_REDIAL_MIN_MS, Math.round(maxDelayMs * (0.5 + chance / 512)))
   }
 
@@ -172,7 +170,7 @@ export class RaftSendQueue {
       this.#queuedBytes -= raftMessageLength(dropped)
       givenUp++
     }
-    if (givenUp > 0) this.#options.onDropped(givenUp)
+    if (givenUp > 0) this.options.onDropped(givenUp)
   }
 
   #takeWaiting(): PromiseWithResolvers<PeerConnection> | null {

@@ -43,8 +43,6 @@ export interface ChannelOptions {
 }
 
 export class Channel {
-  readonly #wire: Wire
-  readonly #options: ChannelOptions
   readonly #decoder: FrameDecoder
   #outgoing: Uint8Array[] = []
   #outgoingBytes = 0
@@ -59,9 +57,10 @@ export class Channel {
   readonly #ticks: Timer
   #cancelEnd: () => void = () => {}
 
-  constructor(wire: Wire, options: ChannelOptions) {
-    this.#wire = wire
-    this.#options = options
+  constructor(
+    private readonly wire: Wire,
+    private readonly options: ChannelOptions,
+  ) {
     this.#ticks = new Timer(options.clock, () => this.#tick())
     this.#keepAliveMs = options.limits.keepAliveMs
     this.#decoder = new FrameDecoder(options.receiveMaxBytes)
@@ -77,7 +76,7 @@ export class Channel {
   }
 
   get address(): string {
-    return this.#wire.address
+    return this.wire.address
   }
 
   /**
@@ -86,7 +85,7 @@ export class Channel {
    */
   send(type: FrameType, id: number, value: unknown, atOnce = false): void {
     if (this.#closed) return
-    this.#queue(encodeFrame(type, id, value, this.#options.limits.frameMaxBytes), atOnce)
+    this.#queue(encodeFrame(type, id, value, this.options.limits.frameMaxBytes), atOnce)
   }
 
   /**
@@ -95,7 +94,7 @@ export class Channel {
    */
   sendIfRoom(type: FrameType, id: number, value: unknown): void {
     if (this.#closed) return
-    const { frameMaxBytes, queueMaxBytes } = this.#options.limits
+    const { frameMaxBytes, queueMaxBytes } = this.options.limits
     const frame = encodeFrame(type, id, value, frameMaxBytes)
     const waiting = this.pendingBytes()
     if (frame.length > SMALL_FRAME_BYTES && waiting + frame.length > (queueMaxBytes * 15) / 16)
@@ -104,19 +103,19 @@ export class Channel {
   }
 
   #queue(frame: Uint8Array, atOnce = false): void {
-    if (this.#outgoing.length === 0 && !atOnce) this.#wire.soon(() => this.flush())
+    if (this.#outgoing.length === 0 && !atOnce) this.wire.soon(() => this.flush())
     this.#outgoing.push(frame)
     this.#outgoingBytes += frame.length
     this.#isDrained = false
     this.#sentSinceTick = true
     const waiting = this.pendingBytes()
-    if (waiting > this.#options.limits.queueMaxBytes) this.#closeSlowPeer(waiting)
+    if (waiting > this.options.limits.queueMaxBytes) this.#closeSlowPeer(waiting)
     else if (atOnce) this.flush()
   }
 
   /** Returns the unsent bytes that are queued in this channel and in the underlying stream. */
   pendingBytes(): number {
-    return this.#closed ? 0 : this.#outgoingBytes + this.#wire.pendingBytes()
+    return this.#closed ? 0 : this.#outgoingBytes + this.wire.pendingBytes()
   }
 
   /** Sets the callback that runs each time the send queue has become empty. */
@@ -138,10 +137,10 @@ export class Channel {
     if (this.#closed) return
     this.send(FrameType.close, 0, error === undefined ? undefined : encodeError(error))
     this.flush()
-    this.#wire.end()
+    this.wire.end()
     if (!this.#gone) {
-      const { clock, limits } = this.#options
-      this.#cancelEnd = clock.after(limits.closeTimeoutMs, () => this.#wire.destroy())
+      const { clock, limits } = this.options
+      this.#cancelEnd = clock.after(limits.closeTimeoutMs, () => this.wire.destroy())
     }
     this.#finish(error)
   }
@@ -154,7 +153,7 @@ export class Channel {
     const bytes = this.#outgoing.length === 1 ? first : Buffer.concat(this.#outgoing, this.#outgoingBytes)
     this.#outgoing = []
     this.#outgoingBytes = 0
-    if (!this.#gone) this.#wire.write(bytes, () => this.#written())
+    if (!this.#gone) this.wire.write(bytes, () => this.#written())
   }
 
   #written(): void {
@@ -177,14 +176,14 @@ export class Channel {
     for (const frame of frames) {
       if (this.#closed) return
       if (frame.type === FrameType.close) this.#receiveClose(frame.body)
-      else if (frame.type !== FrameType.keepAlive || frame.id !== 0) this.#options.onFrame(frame)
+      else if (frame.type !== FrameType.keepAlive || frame.id !== 0) this.options.onFrame(frame)
     }
   }
 
   #receiveClose(body: unknown): void {
     const error = body === undefined ? peerClosed(this.address, "the peer closed the connection") : decodeError(body)
     this.#finish(error)
-    this.#wire.destroy()
+    this.wire.destroy()
   }
 
   #closeSlowPeer(waiting: number): void {
@@ -193,7 +192,7 @@ export class Channel {
       hint: "check the load and the network connection of that node",
     })
     this.#finish(error)
-    this.#wire.destroy()
+    this.wire.destroy()
   }
 
   /**
@@ -203,15 +202,15 @@ export class Channel {
    */
   #tick(): void {
     this.#silentTicks = this.#receivedSinceTick ? 0 : this.#silentTicks + 1
-    if (this.#silentTicks >= this.#options.limits.silentKeepAlivesMax) {
+    if (this.#silentTicks >= this.options.limits.silentKeepAlivesMax) {
       this.#finish(peerClosed(this.address, "no keep-alive received in time"))
-      this.#wire.destroy()
+      this.wire.destroy()
       return
     }
     if (!this.#sentSinceTick) this.send(FrameType.keepAlive, 0, undefined)
     this.#receivedSinceTick = false
     this.#sentSinceTick = false
-    this.#ticks.set(aligned(this.#options.clock, this.#keepAliveMs))
+    this.#ticks.set(aligned(this.options.clock, this.#keepAliveMs))
   }
 
   #wireGone(error?: OvlError): void {
@@ -226,6 +225,6 @@ export class Channel {
     this.#ticks.close()
     this.#outgoing = []
     this.#outgoingBytes = 0
-    this.#options.onClosed(error)
+    this.options.onClosed(error)
   }
 }

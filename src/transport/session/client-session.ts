@@ -51,8 +51,6 @@ function tellWitness({ expect, identity, wire }: ClientSessionOptions, { history
 class ClientSession implements PeerConnection {
   readonly remote: PeerConnection["remote"]
   readonly #channel: Channel
-  readonly #options: ClientSessionOptions
-  readonly #welcomed: () => void
   #open = false
   #keepAliveMaxMs: number | undefined
   #lastId = 0
@@ -61,9 +59,10 @@ class ClientSession implements PeerConnection {
   readonly #onClose: ((error?: OvlError) => void)[] = []
   #closedBy: OvlError | undefined
 
-  constructor(options: ClientSessionOptions, welcomed: () => void) {
-    this.#options = options
-    this.#welcomed = welcomed
+  constructor(
+    private readonly options: ClientSessionOptions,
+    private readonly welcomed: () => void,
+  ) {
     // `cluster` is a placeholder until the welcome arrives; callers do not see the session before then.
     const cluster = options.expect ?? { clusterId: "", recoveryEpoch: 0 }
     this.remote = { address: options.wire.address, identity: options.identity, cluster }
@@ -80,14 +79,14 @@ class ClientSession implements PeerConnection {
 
   async call(method: string, params: unknown, options: { timeoutMs?: number } = {}): Promise<unknown> {
     if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
-    if (this.#calls.size >= this.#options.limits.callsMax) throw peerBusy("too many pending calls")
+    if (this.#calls.size >= this.options.limits.callsMax) throw peerBusy("too many pending calls")
     const id = this.#nextId()
     this.#channel.sendIfRoom(FrameType.call, id, { method, params })
     const timeoutMs = options.timeoutMs ?? PEER_CALL_TIMEOUT_MS
     return await new Promise((resolve, reject) => {
       // `send` closes the session when the peer is too slow.
       if (this.#channel.closed) return reject(this.#closedBy ?? peerClosed(this.remote.address))
-      const cancelTimer = this.#options.clock.after(timeoutMs, () => {
+      const cancelTimer = this.options.clock.after(timeoutMs, () => {
         this.#calls.delete(id)
         reject(this.#callTimeout(method, timeoutMs))
       })
@@ -105,7 +104,7 @@ class ClientSession implements PeerConnection {
     let live = true
     try {
       if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
-      if (this.#subscriptions.size >= this.#options.limits.subscriptionsMax) throw peerBusy("too many subscriptions")
+      if (this.#subscriptions.size >= this.options.limits.subscriptionsMax) throw peerBusy("too many subscriptions")
       this.#channel.sendIfRoom(FrameType.subscribe, id, { method, params })
       // Sending closes the session when the peer is too slow.
       if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
@@ -171,12 +170,12 @@ class ClientSession implements PeerConnection {
     this.remote.advertised = greeting?.advertised
     this.#keepAliveMaxMs = greeting?.keepAliveMaxMs
     this.#open = true
-    this.#welcomed()
+    this.welcomed()
   }
 
   #refusal(greeting: Greeting | null): OvlError | null {
     if (greeting === null) return protocolViolation("no welcome in response to the greeting")
-    const { expect } = this.#options
+    const { expect } = this.options
     const tooOld = checkVersion(greeting, this.remote.identity, expect ?? null)
     if (tooOld || !expect) return tooOld
     try {

@@ -28,9 +28,7 @@ export interface IncomingConnection {
 }
 
 export class ConnectionManager {
-  readonly #listen: ListenOptions
   readonly #limits: PeerLimits
-  readonly #clock: Clock
   readonly #handshakes: HandshakeLimiter
   /** All open connections, each with the function that closes it, and its node once the session has started. */
   readonly #connections = new Set<{ end: (error: OvlError) => void; peer: PeerIdentity | null }>()
@@ -39,10 +37,11 @@ export class ConnectionManager {
   #closing = false
   readonly #onEmpty: (() => void)[] = []
 
-  constructor(listen: ListenOptions, clock: Clock) {
-    this.#listen = listen
+  constructor(
+    private readonly listen: ListenOptions,
+    private readonly clock: Clock,
+  ) {
     this.#limits = peerLimits(listen.limits)
-    this.#clock = clock
     this.#handshakes = new HandshakeLimiter({
       maxConnections: this.#limits.unauthenticatedMax,
       timeoutMs: this.#limits.unauthenticatedTimeoutMs,
@@ -110,21 +109,21 @@ export class ConnectionManager {
   }
 
   #serve(wire: Wire, peer: PeerIdentity | null, known: () => void): ServerSession {
-    const { handler, log } = this.#listen
+    const { handler, log } = this.listen
     let connected = false
     let release: (() => void) | undefined
     return new ServerSession({
       wire,
       peer,
-      listen: this.#listen,
+      listen: this.listen,
       limits: this.#limits,
-      clock: this.#clock,
+      clock: this.clock,
       onWelcome: (dialled) => {
         if (peer === null) return
         known()
         connected = true
         this.#refusals.delete(peer.nodeId)
-        release = this.#listen.onDialled?.(dialled, peer)
+        release = this.listen.onDialled?.(dialled, peer)
         handler.connected?.(peer)
       },
       onClosed: (error) => {
@@ -152,11 +151,11 @@ export class ConnectionManager {
 
   #refuse(wire: Wire, error: OvlError): void {
     if (this.#isNewRefusal(hostOf(wire.address), error))
-      this.#listen.log?.warn("peer connection refused", { address: wire.address, reason: error.message })
+      this.listen.log?.warn("peer connection refused", { address: wire.address, reason: error.message })
     const ignore = () => {}
     const channel = new Channel(wire, {
       limits: this.#limits,
-      clock: this.#clock,
+      clock: this.clock,
       receiveMaxBytes: this.#limits.unauthenticatedFrameMaxBytes,
       onFrame: ignore,
       onClosed: ignore,
@@ -189,7 +188,6 @@ type EvictionReason = "full" | "timeout"
  * with a few silent connections. The exception is `isBusy`.
  */
 export class HandshakeLimiter {
-  readonly #options: HandshakeLimiterOptions
   readonly #pending = new Map<
     symbol,
     { dismiss: (why: EvictionReason) => void; cancelTimer: () => void; since: number }
@@ -197,9 +195,7 @@ export class HandshakeLimiter {
   /** The monotonic times of the last BUSY_HANDSHAKES successful authentications. */
   readonly #authenticatedAt: number[] = []
 
-  constructor(options: HandshakeLimiterOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: HandshakeLimiterOptions) {}
 
   /**
    * Whether a new connection should be refused instead of closing the oldest. This is so when recent connections fill
@@ -207,7 +203,7 @@ export class HandshakeLimiter {
    * connection would then end nearly every handshake half-way.
    */
   get isBusy(): boolean {
-    const { maxConnections, clock } = this.#options
+    const { maxConnections, clock } = this.options
     if (this.#pending.size < maxConnections || this.#authenticatedAt.length < BUSY_HANDSHAKES) return false
     const oldest = this.#pending.values().next().value!
     return clock.monotonic() - Math.min(oldest.since, this.#authenticatedAt[0]!) < BUSY_MS
@@ -215,7 +211,7 @@ export class HandshakeLimiter {
 
   /** Call when a connection from a node of the cluster is accepted. */
   authenticated(): void {
-    if (this.#authenticatedAt.push(this.#options.clock.monotonic()) > BUSY_HANDSHAKES) this.#authenticatedAt.shift()
+    if (this.#authenticatedAt.push(this.options.clock.monotonic()) > BUSY_HANDSHAKES) this.#authenticatedAt.shift()
   }
 
   /**
@@ -223,10 +219,10 @@ export class HandshakeLimiter {
    */
   add(dismiss: (why: EvictionReason) => void): () => void {
     const oldest = this.#pending.keys().next().value
-    if (oldest !== undefined && this.#pending.size >= this.#options.maxConnections) this.#evict(oldest, "full")
+    if (oldest !== undefined && this.#pending.size >= this.options.maxConnections) this.#evict(oldest, "full")
     const key = Symbol("connection")
-    const cancelTimer = this.#options.clock.after(this.#options.timeoutMs, () => this.#evict(key, "timeout"))
-    this.#pending.set(key, { dismiss, cancelTimer, since: this.#options.clock.monotonic() })
+    const cancelTimer = this.options.clock.after(this.options.timeoutMs, () => this.#evict(key, "timeout"))
+    this.#pending.set(key, { dismiss, cancelTimer, since: this.options.clock.monotonic() })
     return () => this.#remove(key)
   }
 

@@ -103,18 +103,14 @@ function restoreEach(value: unknown, rest: BinaryParts): unknown {
 
 /** The bytes after the JSON. The placeholders must consume exactly all of them. */
 class BinaryParts {
-  #bytes: Uint8Array
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes
-  }
+  constructor(private bytes: Uint8Array) {}
 
   take(length: unknown): Uint8Array {
-    if (!Number.isInteger(length) || Number(length) < 0 || Number(length) > this.#bytes.length) {
+    if (!Number.isInteger(length) || Number(length) < 0 || Number(length) > this.bytes.length) {
       throw new TypeError("body with bytes: a byte array exceeds the body")
     }
-    const part = this.#bytes.subarray(0, Number(length))
-    this.#bytes = this.#bytes.subarray(Number(length))
+    const part = this.bytes.subarray(0, Number(length))
+    this.bytes = this.bytes.subarray(Number(length))
     // Copy a small value, so that it does not keep the whole frame in memory; `Buffer.slice` would not copy.
     return part.length * 2 > part.buffer.byteLength
       ? new Uint8Array(part.buffer, part.byteOffset, part.length)
@@ -122,6 +118,6 @@ class BinaryParts {
   }
 
   end(): void {
-    if (this.#bytes.length > 0) throw new TypeError("body with bytes: unused bytes at the end")
+    if (this.bytes.length > 0) throw new TypeError("body with bytes: unused bytes at the end")
   }
 }

@@ -80,15 +80,12 @@ function assemble(flaggedType: number, id: number, parts: Uint8Array[], maxBytes
 
 /** Reassembles frames from the pieces of a byte stream. Must not be used again after it has thrown. */
 export class FrameDecoder {
-  readonly #maxBytes: number
   #pieces: Uint8Array[] = []
   #held = 0
   /** Bytes needed to complete the next frame, as far as known. */
   #needed = LENGTH_BYTES
 
-  constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes
-  }
+  constructor(private readonly maxBytes: number) {}
 
   /** Returns the frames that this piece completes, in order. Throws `frame_too_large` or `frame_malformed`. */
   push(piece: Uint8Array): Frame[] {
@@ -110,7 +107,7 @@ export class FrameDecoder {
 
   #lengthAt(bytes: Uint8Array, at: number): number {
     const length = getUint32(bytes, at)
-    if (LENGTH_BYTES + length > this.#maxBytes) throw tooLarge(LENGTH_BYTES + length, this.#maxBytes)
+    if (LENGTH_BYTES + length > this.maxBytes) throw tooLarge(LENGTH_BYTES + length, this.maxBytes)
     if (LENGTH_BYTES + length < FRAME_HEAD_BYTES) throw malformed("shorter than a frame header")
     return length
   }

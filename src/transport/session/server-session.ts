@@ -58,7 +58,6 @@ export interface ServerSessionOptions {
 export class ServerSession {
   readonly #channel: Channel
   readonly #window: SendWindow
-  readonly #options: ServerSessionOptions
   readonly #context: CallContext
   #open = false
   readonly #calls = new Set<number>()
@@ -67,8 +66,7 @@ export class ServerSession {
   readonly #keepAlive = { askedMs: KEEPALIVE_MAX_MS, maxMs: KEEPALIVE_MAX_MS }
   readonly #publishers = new Map<number, ChannelPublisher>()
 
-  constructor(options: ServerSessionOptions) {
-    this.#options = options
+  constructor(private readonly options: ServerSessionOptions) {
     this.#context = {
       peer: options.peer,
       address: options.wire.address,
@@ -103,7 +101,7 @@ export class ServerSession {
 
   #changeKeepAlive(change: { askedMs: number } | { maxMs: number }): void {
     const { askedMs, maxMs } = Object.assign(this.#keepAlive, change)
-    const minMs = Math.min(KEEPALIVE_ASKED_MIN_MS, this.#options.limits.keepAliveMs)
+    const minMs = Math.min(KEEPALIVE_ASKED_MIN_MS, this.options.limits.keepAliveMs)
     this.#channel.keepAliveEvery(Math.min(Math.max(askedMs, minMs), maxMs))
   }
 
@@ -115,9 +113,9 @@ export class ServerSession {
       return
     }
     this.#open = true
-    const { keepAliveMs } = this.#options.limits
+    const { keepAliveMs } = this.options.limits
     this.#changeKeepAlive({ askedMs: Math.min(greeting?.keepAliveMs ?? keepAliveMs, keepAliveMs) })
-    const advertised = this.#options.peer === null ? this.#options.listen.advertised?.() : undefined
+    const advertised = this.options.peer === null ? this.options.listen.advertised?.() : undefined
     const welcome = {
       ...createGreeting(this.#clusterForPeer()),
       advertised,
@@ -125,11 +123,11 @@ export class ServerSession {
       keepAliveMaxMs: KEEPALIVE_MAX_MS,
     }
     this.#channel.send(FrameType.welcome, 0, welcome)
-    this.#options.onWelcome(greeting?.dialled)
+    this.options.onWelcome(greeting?.dialled)
   }
 
   #refusal(greeting: Greeting): OvlError | null {
-    const { peer, listen } = this.#options
+    const { peer, listen } = this.options
     const isInCluster = peer === null || (listen.isInCluster?.(peer.nodeId, peer.role) ?? true)
     // A removed node is not reported for its version, because no upgrade brings it back.
     const tooOld = checkVersion(greeting, peer, isInCluster ? listen.cluster : null)
@@ -147,7 +145,7 @@ export class ServerSession {
 
   /** Returns the cluster identity to use with this peer. The list of recoveries is included only for a server. */
   #clusterForPeer(): ClusterIdentity {
-    const { peer, listen } = this.#options
+    const { peer, listen } = this.options
     return peer?.role === "server" ? listen.cluster : { ...listen.cluster, witness: undefined }
   }
 
@@ -156,7 +154,7 @@ export class ServerSession {
    * another server includes the recovery history, from which that server learns of the recovery too.
    */
   #refusalOfStoppedServer(): OvlError | null {
-    const { peer, listen } = this.#options
+    const { peer, listen } = this.options
     const history = historyOf(listen.cluster)
     const recovery = history.recoveries.find(({ epoch }) => epoch > history.recoveryEpoch)
     if (!recovery) return null
@@ -166,7 +164,7 @@ export class ServerSession {
 
   /** Passes a post to the handler. A post has no response, so an error closes the session. */
   #receivePost(frame: Frame): void {
-    const { handler } = this.#options.listen
+    const { handler } = this.options.listen
     if (this.#context.peer === null || handler.posted === undefined) {
       this.#channel.close(protocolViolation("posts from this node are not accepted"))
       return
@@ -189,7 +187,7 @@ export class ServerSession {
   }
 
   #tooManyCalls(frame: Frame): OvlError | null {
-    const { limits } = this.#options
+    const { limits } = this.options
     const callsMax = this.#context.peer ? limits.callsMax : 1
     if (this.#calls.size >= callsMax) return peerBusy("too many calls in progress")
     return this.#callBytes + frame.length > limits.queueMaxBytes
@@ -221,7 +219,7 @@ export class ServerSession {
    * Other answers do not wait, because their size is unknown until they are encoded.
    */
   async #callAndWaitForRoom({ method, params }: Request): Promise<unknown> {
-    const answer = await this.#options.listen.handler.call(method, params, this.#context)
+    const answer = await this.options.listen.handler.call(method, params, this.#context)
     if (!(answer instanceof Uint8Array)) return answer
     await this.#window.wait(answer.length, "high").catch((error) => {
       throw answerDropped(error)
@@ -242,7 +240,7 @@ export class ServerSession {
       this.#channel.close(protocolViolation(`duplicate subscription id ${frame.id}`))
       return
     }
-    const full = this.#publishers.size >= this.#options.limits.subscriptionsMax
+    const full = this.#publishers.size >= this.options.limits.subscriptionsMax
     const refused = this.#whyRefused(frame) ?? (full ? peerBusy("too many subscriptions") : null)
     if (refused) this.#fail(FrameType.end, frame.id, refused)
     else this.#publish(frame.id, frame.body as Request)
@@ -252,7 +250,7 @@ export class ServerSession {
     const publisher = new ChannelPublisher(this.#channel, this.#window, id, () => this.#publishers.delete(id))
     this.#publishers.set(id, publisher)
     try {
-      this.#options.listen.handler.subscribe(method, params, this.#context, publisher)
+      this.options.listen.handler.subscribe(method, params, this.#context, publisher)
     } catch (thrown) {
       publisher.end(this.#handlerError(thrown, method))
     }
@@ -285,7 +283,7 @@ export class ServerSession {
     }
     const error = asOvlError(thrown, method)
     if (error.code === "internal") {
-      this.#options.listen.log?.error("request failed", {
+      this.options.listen.log?.error("request failed", {
         method,
         peer: this.#context.peer?.name ?? this.#channel.address,
         error: error.message,
@@ -296,7 +294,7 @@ export class ServerSession {
 
   #closed(error?: OvlError): void {
     for (const publisher of [...this.#publishers.values()]) publisher.finish()
-    this.#options.onClosed(error)
+    this.options.onClosed(error)
   }
 }
 
@@ -306,36 +304,32 @@ interface Request {
 }
 
 class ChannelPublisher implements Publisher {
-  readonly #channel: Channel
-  readonly #window: SendWindow
-  readonly #id: number
-  readonly #forget: () => void
   #live = true
   readonly #onClose: (() => void)[] = []
 
-  constructor(channel: Channel, window: SendWindow, id: number, forget: () => void) {
-    this.#channel = channel
-    this.#window = window
-    this.#id = id
-    this.#forget = forget
-  }
+  constructor(
+    private readonly channel: Channel,
+    private readonly window: SendWindow,
+    private readonly id: number,
+    private readonly forget: () => void,
+  ) {}
 
   send(message: unknown): void {
     if (!this.#live) return
     try {
-      this.#channel.send(FrameType.message, this.#id, message)
+      this.channel.send(FrameType.message, this.id, message)
     } catch (thrown) {
       this.end(asOvlError(thrown, "sending a message"))
     }
   }
 
   waitForRoom(bytes: number, priority: SendPriority): Promise<void> {
-    return this.#window.wait(bytes, priority, this)
+    return this.window.wait(bytes, priority, this)
   }
 
   end(error?: OvlError): void {
     if (!this.#live) return
-    this.#channel.send(FrameType.end, this.#id, error === undefined ? undefined : encodeError(error))
+    this.channel.send(FrameType.end, this.id, error === undefined ? undefined : encodeError(error))
     this.finish()
   }
 
@@ -348,7 +342,7 @@ class ChannelPublisher implements Publisher {
   finish(): void {
     if (!this.#live) return
     this.#live = false
-    this.#forget()
+    this.forget()
     for (const callback of this.#onClose.splice(0)) callback()
   }
 }

@@ -10,16 +10,13 @@ import type { PeerIdentity } from "../peer.ts"
 export type CertificateCheck = (peer: PeerIdentity, certificate: Uint8Array, isOpen: boolean) => OvlError | null
 
 export class CheckedSockets {
-  readonly #check: CertificateCheck
   readonly #open = new Map<TLSSocket, PeerIdentity>()
 
-  constructor(check: CertificateCheck) {
-    this.#check = check
-  }
+  constructor(private readonly check: CertificateCheck) {}
 
   /** Checks the certificate of the socket's peer. Returns the refusal, or null and keeps the socket for `recheck`. */
   admit(socket: TLSSocket, peer: PeerIdentity, certificate: Uint8Array): OvlError | null {
-    const refusal = this.#check(peer, certificate, false)
+    const refusal = this.check(peer, certificate, false)
     if (refusal) return refusal
     this.#open.set(socket, peer)
     socket.once("close", () => this.#open.delete(socket))
@@ -30,7 +27,7 @@ export class CheckedSockets {
   recheck(): void {
     for (const [socket, peer] of [...this.#open]) {
       const certificate = socket.getPeerCertificate()?.raw
-      if (!certificate || this.#check(peer, certificate, true)) socket.destroy()
+      if (!certificate || this.check(peer, certificate, true)) socket.destroy()
     }
   }
 }

@@ -15,17 +15,14 @@ const INTRODUCTION_PAUSE_MS = 1_500
 const ADDRESSES_MAX = 16
 
 export class Introductions {
-  readonly #clock: Clock
   /** The monotonic time at which this node last showed its certificate at each address. */
   readonly #madeAt = new Map<string, number>()
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   /** Shows this node's certificate at `address`. Call when the server there has a certificate of another authority. */
   make(address: string, { cert, key }: NodeCredentials): void {
-    const clock = this.#clock
+    const clock = this.clock
     const now = clock.monotonic()
     for (const [each, at] of this.#madeAt) if (now - at >= INTRODUCTION_PAUSE_MS) this.#madeAt.delete(each)
     if (this.#madeAt.has(address) || this.#madeAt.size >= ADDRESSES_MAX) return

@@ -111,16 +111,14 @@ export interface FrameCounts {
 }
 
 export class InterfaceTable {
-  readonly #output: Pick<PcapngOutput, "block">
-  readonly #snaplen: number
   readonly #indexes = new Map<string, number>()
   readonly #counts = new Map<number, FrameCounts>()
   readonly #changed = new Set<number>()
 
-  constructor(output: Pick<PcapngOutput, "block">, snaplen: number) {
-    this.#output = output
-    this.#snaplen = snaplen
-  }
+  constructor(
+    private readonly output: Pick<PcapngOutput, "block">,
+    private readonly snaplen: number,
+  ) {}
 
   /**
    * Returns the index of a pcapng interface, and declares the interface if it is new. The description is part of its
@@ -132,7 +130,7 @@ export class InterfaceTable {
     if (known !== undefined) return known
     const index = this.#indexes.size
     this.#indexes.set(key, index)
-    this.#output.block(interfaceBlock(name, description, this.#snaplen))
+    this.output.block(interfaceBlock(name, description, this.snaplen))
     return index
   }
 
@@ -148,7 +146,7 @@ export class InterfaceTable {
   writeStatistics(time: bigint): void {
     for (const index of this.#changed.size > 0 ? this.#changed : this.#counts.keys().take(1)) {
       const { received, dropped } = this.#counts.get(index)!
-      this.#output.block(statisticsBlock(index, time, received, dropped))
+      this.output.block(statisticsBlock(index, time, received, dropped))
     }
     this.#changed.clear()
   }

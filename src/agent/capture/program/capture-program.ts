@@ -54,17 +54,16 @@ interface OpenSource extends CaptureSource {
 }
 
 class Capture {
-  readonly #task: CaptureTask
-  readonly #output: CaptureOutput
   readonly #interfaces: InterfaceTable
   readonly #merger: FrameMerger
   readonly #remotes: RemoteFrames
   readonly #sources: OpenSource[] = []
   #statisticsAt = 0
 
-  constructor(task: CaptureTask, output: CaptureOutput) {
-    this.#task = task
-    this.#output = output
+  constructor(
+    private readonly task: CaptureTask,
+    private readonly output: CaptureOutput,
+  ) {
     this.#interfaces = new InterfaceTable(output, task.snaplen)
     this.#merger = new FrameMerger(timeIn(0))
     this.#remotes = new RemoteFrames(task.remotes, this.#interfaces, this.#merger)
@@ -74,8 +73,8 @@ class Capture {
 
   /** Captures until the task is done. `early` holds the input lines that were read together with the task. */
   run(input: InputLines, early: readonly CaptureInput[]): void {
-    const { comments, forMs, count } = this.#task
-    this.#output.block(sectionBlock("ovl", comments))
+    const { comments, forMs, count } = this.task
+    this.output.block(sectionBlock("ovl", comments))
     this.#writeStatistics(timeIn(-REMOTE_HOLD_MS))
     for (const line of early) this.#obey(line)
     const fds = [input.fd, ...this.#sources.map(({ ring }) => ring.fd)]
@@ -83,19 +82,19 @@ class Capture {
     let end: bigint | null = null
     let until = 0n
     while (left > 0 && until !== end) {
-      this.#output.flush()
+      this.output.flush()
       if (forMs !== null && this.#remotes.allStarted) end ??= timeIn(forMs)
       const [onInput = 0] = pollReadable(fds, this.#merger.isEmpty ? STATISTICS_MS : TICK_MS)
       if (onInput !== 0 && !input.read((line) => this.#obey(line as CaptureInput))) break
-      if (this.#output.isEndRequested() && (end === null || end > timeIn(0))) end = timeIn(0)
+      if (this.output.isEndRequested() && (end === null || end > timeIn(0))) end = timeIn(0)
       until = this.#completeUntil(end)
       this.#remotes.reportSilent(timeIn(-REMOTE_HOLD_MS))
       this.#readRings()
-      left -= this.#merger.take(until, left, (blocks, frames) => this.#output.frames(blocks, frames))
+      left -= this.#merger.take(until, left, (blocks, frames) => this.output.frames(blocks, frames))
       if (performance.now() >= this.#statisticsAt + STATISTICS_MS) this.#writeStatistics(until)
     }
     this.#writeStatistics(until)
-    this.#output.flush()
+    this.output.flush()
   }
 
   close(): void {
@@ -123,7 +122,7 @@ class Capture {
         const point = this.#pointOf(source, interfaceIndex)
         if (point === null) return
         source.received++
-        this.#merger.add({ interface: point, time, length, bytes: bytes.subarray(0, this.#task.snaplen) })
+        this.#merger.add({ interface: point, time, length, bytes: bytes.subarray(0, this.task.snaplen) })
       })
     }
   }
@@ -132,7 +131,7 @@ class Capture {
     const known = source.points.get(interfaceIndex)
     if (known !== undefined) return known
     const device = source.ring.interfaceName(interfaceIndex) ?? `if${interfaceIndex}`
-    const name = source.names[device] ?? source.names["*"] ?? `${device}@${this.#task.node}`
+    const name = source.names[device] ?? source.names["*"] ?? `${device}@${this.task.node}`
     const isLeftOut = source.device === null && (device === "lo" || (device === "br0" && source.namespace !== null))
     const point = isLeftOut ? null : this.#interfaces.indexOf(name, source.description)
     source.points.set(interfaceIndex, point)
@@ -152,7 +151,7 @@ class Capture {
       const index = this.#interfaces.indexOf(point, description)
       if (source.isGone())
         this.#interfaces.indexOf(
-          `${MISSING_POINT_PREFIX}${this.#task.node}`,
+          `${MISSING_POINT_PREFIX}${this.task.node}`,
           `${point} was removed: later frames there may be missing`,
         )
       this.#interfaces.count(index, { received: received + dropped, dropped })
@@ -180,14 +179,11 @@ function openSource(source: CaptureSource, blocks: number): OpenSource {
 const READ_BYTES = 1_048_576
 
 export class InputLines {
-  readonly fd: number
   readonly #buffer = Buffer.alloc(READ_BYTES)
   readonly #decoder = new TextDecoder()
   #rest = ""
 
-  constructor(fd: number) {
-    this.fd = fd
-  }
+  constructor(readonly fd: number) {}
 
   /** Waits for the first line, and returns all lines that have arrived. The list is empty at the end of the input. */
   first(): unknown[] {

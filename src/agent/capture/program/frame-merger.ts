@@ -25,12 +25,9 @@ export class FrameMerger {
   #held: Held[] = []
   readonly #slabs: Slab[] = []
   #current: Slab = this.#emptySlab()
-  readonly #origin: bigint
 
   /** `origin` is roughly the time of the first frame. All times are nanoseconds since the epoch. */
-  constructor(origin: bigint) {
-    this.#origin = origin
-  }
+  constructor(private readonly origin: bigint) {}
 
   get isEmpty(): boolean {
     return this.#held.length === 0
@@ -43,7 +40,7 @@ export class FrameMerger {
     const start = slab.used
     slab.used = writePacketBlock(slab.bytes, slab.view, start, frame)
     slab.frames++
-    this.#held.push({ time: Number(time - this.#origin), slab, start, end: slab.used })
+    this.#held.push({ time: Number(time - this.origin), slab, start, end: slab.used })
   }
 
   /**
@@ -52,7 +49,7 @@ export class FrameMerger {
    */
   take(until: bigint, limit: number, write: (blocks: Uint8Array, frames: number) => void): number {
     const isFull = this.#slabs.filter(({ frames }) => frames > 0).length >= SLABS_MAX
-    const last = isFull ? Number.POSITIVE_INFINITY : Number(until - this.#origin)
+    const last = isFull ? Number.POSITIVE_INFINITY : Number(until - this.origin)
     const ready = this.#held.filter(({ time }) => time <= last).sort((a, b) => a.time - b.time)
     if (ready.length > 0) this.#held = this.#held.filter(({ time }) => time > last)
     const count = Math.min(ready.length, limit)

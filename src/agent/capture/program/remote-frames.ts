@@ -20,13 +20,13 @@ export class RemoteFrames {
   /** Nodes that have sent nothing yet. */
   readonly #awaited: Set<string>
   readonly #remotes = new Map<string, Remote>()
-  readonly #interfaces: InterfaceTable
-  readonly #merger: FrameMerger
 
-  constructor(nodes: readonly string[], interfaces: InterfaceTable, merger: FrameMerger) {
+  constructor(
+    nodes: readonly string[],
+    private readonly interfaces: InterfaceTable,
+    private readonly merger: FrameMerger,
+  ) {
     this.#awaited = new Set(nodes)
-    this.#interfaces = interfaces
-    this.#merger = merger
   }
 
   get allStarted(): boolean {
@@ -52,7 +52,7 @@ export class RemoteFrames {
 
   /** Records in the output that a node's frames are missing, once for each node and reason. */
   #reportMissing(node: string, why: string): void {
-    this.#interfaces.indexOf(`${MISSING_POINT_PREFIX}${node}`, `node ${node} ${why}`)
+    this.interfaces.indexOf(`${MISSING_POINT_PREFIX}${node}`, `node ${node} ${why}`)
   }
 
   /**
@@ -68,12 +68,12 @@ export class RemoteFrames {
     }))
     remote.receivedAt = now
     for (const block of parseBlocks(remote.stream.add(chunk))) {
-      if (block.kind === "interface") remote.interfaces.push(this.#interfaces.indexOf(block.name, block.description))
+      if (block.kind === "interface") remote.interfaces.push(this.interfaces.indexOf(block.name, block.description))
       if (block.kind !== "frame" && block.kind !== "statistics") continue
       block.interface = indexIn(remote, block.interface)
       remote.sentUntil = block.time
-      if (block.kind === "frame") this.#merger.add(block, block.time < now ? block.time : now)
-      else this.#interfaces.count(block.interface, block)
+      if (block.kind === "frame") this.merger.add(block, block.time < now ? block.time : now)
+      else this.interfaces.count(block.interface, block)
     }
   }
 }
