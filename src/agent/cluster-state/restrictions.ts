@@ -7,6 +7,7 @@ import { lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
 import { closesWorkload } from "../../overlay/edge-workloads.ts"
 import type { AgentContext } from "../components.ts"
 import { enforcesRules } from "../../model/networks/closed-to.ts"
+import { hasRemovalOf } from "./changes.ts"
 
 export class Restrictions {
   /**
@@ -37,7 +38,7 @@ export class Restrictions {
 
   /** A rule allows something only on a network that is closed, or whose egress is. */
   #removesRule(changes: readonly Change[]): boolean {
-    if (!changes.some(({ type, value }) => type === "rule" && value === null)) return false
+    if (!hasRemovalOf(changes, "rule")) return false
     return this.deps.clusterState.networks.values().some((each) => enforcesRules(each) || each.closedEgress)
   }
 }

@@ -20,6 +20,7 @@ import {
   networkAntiSpoof,
   routerPorts,
 } from "../../overlay/desired-rules.ts"
+import { touches } from "../cluster-state/changes.ts"
 import { AntiSpoofTables } from "./anti-spoof-tables.ts"
 import { endOfSlice, type Jobs } from "./jobs.ts"
 import type { Part, PartContext, Pass, PassRequest, Update } from "./part.ts"
@@ -43,7 +44,7 @@ export class AntiSpoofing implements Part {
    */
   applyBatch({ snapshot, changes, localEndpoints, hasFullPass }: Update): void {
     const { clusterState, programmed } = this.deps
-    const concernsGateways = snapshot || changes.some(({ type }) => type === "service" || type === "network")
+    const concernsGateways = snapshot || touches(changes, "service", "network")
     for (const id of concernsGateways ? programmed.networksInKernel() : []) {
       const hasConsul = hasGatewayApi(clusterState.networks.get(id)) || undefined
       this.#attempt(id, (ns) =>

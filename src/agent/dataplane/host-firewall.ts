@@ -12,6 +12,7 @@ import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
 import { ownVxlan } from "../../overlay/desired-rules.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import { loopbackPorts } from "../../overlay/services/ports.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { Repair } from "../events/repair.ts"
 import type { EdgeFilter } from "./edge/edge-filter.ts"
 import { SourceLists } from "./edge/source-lists.ts"
@@ -100,7 +101,7 @@ export class HostFirewall implements Part {
   applyBatch({ changes, hasFullPass, hasRemoval }: Update): void {
     const { presence } = this.deps
     if (hasFullPass) return
-    if (changes.some(({ type }) => type === "network")) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
+    if (touches(changes, "network")) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
     const isAttach = ({ type, value }: Change) => type === "endpoint" && value !== null && presence.isAttaching(value)
     const hasOnlyAttaches = changes.length > 0 && changes.every(isAttach)
     if (!hasRemoval && !hasOnlyAttaches) this.update()

@@ -34,6 +34,7 @@ import { addressingOf, isTunnelled } from "../../model/tunnel/paths.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { vxlanPortOf } from "../../model/tunnel/usage.ts"
+import { touches } from "../cluster-state/changes.ts"
 
 interface ProgrammedNetwork {
   netns: string
@@ -165,7 +166,7 @@ export class ProgrammedState {
   needsReconcile(changes: readonly Change[]): boolean {
     if (changes.some(({ type, value }) => type === "network" && value !== null && this.#hasOtherPort(value)))
       return true
-    return changes.some(({ type }) => type === "node") && this.#hasMoved(this.nodeId)
+    return touches(changes, "node") && this.#hasMoved(this.nodeId)
   }
 
   /** The port of a network that the last full reconcile has left as it was is unknown. */
@@ -176,7 +177,7 @@ export class ProgrammedState {
 
   /** Returns true if the frames to some node go to another VTEP now. */
   hasNewPaths(changes: readonly Change[]): boolean {
-    return changes.some(({ type }) => type === "node") && this.#nodes.keys().some((id) => this.#hasMoved(id))
+    return touches(changes, "node") && this.#nodes.keys().some((id) => this.#hasMoved(id))
   }
 
   #hasMoved(id: string): boolean {
@@ -272,7 +273,7 @@ export class ProgrammedState {
       touched.add(networkId)
       for (const operation of this.#endpointsChanged(networkId, endpoints)) operations.push(operation)
     }
-    const isNodeChange = changes.some((change) => change.type === "node")
+    const isNodeChange = touches(changes, "node")
     if (isNodeChange) this.recordNodes()
     operations.push(...this.#followMtus(isNodeChange ? this.networks.keys() : touched))
     return isNodeChange ? [...operations, ...this.#followEgressMtu()] : operations

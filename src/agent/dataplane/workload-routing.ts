@@ -8,6 +8,7 @@ import { routerOf } from "../../model/routing/routers.ts"
 import { removedStandbyProblem, routeProblem } from "../../model/routing/view.ts"
 import { type WorkloadRoutes, workloadRoutes } from "../../model/routing/workload-routes.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
+import { hasRemovalOf, touches } from "../cluster-state/changes.ts"
 import type { AntiSpoofing } from "./anti-spoof.ts"
 import { familiesNotForwarded, routerFault } from "./forwarding-faults.ts"
 import type { Attach, Part, PartContext, Pass, Update } from "./part.ts"
@@ -35,12 +36,12 @@ export class WorkloadRouting implements Part {
     const { clusterState, nodeId, kernel } = this.deps
     const { byNetwork } = clusterState.indexOfNode(nodeId)
     const changedNetworks = this.#followRouters()
-    const concernsAll = snapshot || changes.some(({ type }) => type === "service")
+    const concernsAll = snapshot || touches(changes, "service")
     const endpoints = [
       ...(concernsAll ? [...this.#routers.keys()] : []).concat(changedNetworks).flatMap((id) => [...byNetwork.get(id)]),
       ...localEndpoints,
     ]
-    const hasRemoval = changes.some(({ type, value }) => type === "endpoint" && value === null)
+    const hasRemoval = hasRemovalOf(changes, "endpoint")
     const isShortened = (ns: NamespacePath) => this.#written.get(ns)?.addresses.length !== this.#addressCount(ns)
     const shortened = hasRemoval || snapshot ? kernel.routes.namespaces().filter(isShortened) : []
     this.#write([...namespacesOf(endpoints), ...shortened], "changed")

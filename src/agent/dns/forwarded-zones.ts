@@ -17,6 +17,7 @@ import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint
 import { selectedEndpoints } from "../../model/services/members.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { SYMPTOMS } from "./outside-names.ts"
 import type { askZoneServer } from "./zone-sockets.ts"
@@ -91,7 +92,7 @@ export class ForwardedZones implements Component {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    if (!snapshot && !changes.some(({ type }) => type === "name")) return
+    if (!snapshot && !touches(changes, "name")) return
     for (const id of this.#health.keys()) if (!this.deps.clusterState.records("names").has(id)) this.#health.delete(id)
   }
 

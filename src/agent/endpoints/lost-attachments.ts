@@ -11,6 +11,7 @@ import { foldName } from "../../model/names.ts"
 import { type NetworkRecord, networkRecordSchema } from "../../model/networks/network.ts"
 import { mayServe, problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
 import type { WorkloadName } from "../../model/workloads/workload-name.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { dataDirError } from "../host/identity.ts"
@@ -70,7 +71,7 @@ export class LostAttachments {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { clusterState, nodeId, clock } = this.deps
-    const hasNetworks = snapshot || changes.some(({ type }) => type === "network")
+    const hasNetworks = snapshot || touches(changes, "network")
     const changed = changes
       .filter(({ type, id, value }) => type === "endpoint" && (value?.nodeId === nodeId || this.#attached.has(id)))
       .map(({ id }) => id)

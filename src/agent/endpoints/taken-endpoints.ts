@@ -16,6 +16,7 @@ import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } f
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { unconfirmedDetach } from "../../model/wireguard/client-access.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workloads/workload-name.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { UnreportedEndpoints } from "../cluster-state/unreported-endpoints.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
@@ -120,7 +121,7 @@ export class TakenEndpoints {
   applyBatch({ snapshot, changes }: ChangeBatch, source: BatchSource): void {
     // The file already has the takeovers of the cached cluster state, unless the user has ended their warning.
     if (source === "disk" && !this.#file.isDamaged) this.#pending = new Set(this.#takeovers().map(({ id }) => id))
-    if (snapshot || changes.some(({ type }) => type === "takeover")) this.#noteTakeovers()
+    if (snapshot || touches(changes, "takeover")) this.#noteTakeovers()
     this.#drop((each) => !this.#pending.has(each.id) && this.#isConnectedAgain(each))
   }
 

@@ -12,6 +12,7 @@ import { type NetworkRecord, recordsEgress, recordsFlows } from "../../model/net
 import { recordingNetworks } from "../../model/rules/egress.ts"
 import { isUpgraded } from "../../model/versions.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { EgressRecorder, type EgressRecorderOptions } from "./egress-recorder.ts"
@@ -66,8 +67,7 @@ export class FlowRecorder implements Component {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { clusterState, nodeId } = this.deps
     const toRead = new Set<NetworkRecorder>()
-    if (this.#isSynced && (snapshot || changes.some(({ type }) => type === "network" || type === "tenant")))
-      this.#passOnRecordings()
+    if (this.#isSynced && (snapshot || touches(changes, "network", "tenant"))) this.#passOnRecordings()
     if (snapshot) {
       for (const id of new Set([...this.#recorders.keys(), ...this.#egress.keys(), ...clusterState.networks.keys()]))
         this.#follow(id)

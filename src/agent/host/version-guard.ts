@@ -1,6 +1,7 @@
 /** Keeps releases that would misread this node's data from starting on its data directory. */
 import { messageOf } from "../../base/errors.ts"
 import { raisedVersion, type Versioned } from "../../model/versions.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { changeIdentity, type Identity, versionMarks } from "./identity.ts"
 
@@ -24,7 +25,7 @@ export function versionGuard({ dataDir, identity, nodes, log }: Options): Compon
   save(identity.clusterVersion)
   return {
     applyBatch({ changes }) {
-      if (changes.some(({ type }) => type === "node")) save(raisedVersion(nodes()))
+      if (touches(changes, "node")) save(raisedVersion(nodes()))
     },
   }
 }

@@ -28,6 +28,7 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import { memberNodes } from "../../model/nodes/members.ts"
 import { type Share, SHARE_ENTRIES_MAX, shareSchema, STOCK_NODES_MAX } from "../../model/nodes/stock.ts"
 import { isUpgraded } from "../../model/versions.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { PendingRemovals } from "../cluster-state/pending-removals.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { UnreportedEndpoints } from "../cluster-state/unreported-endpoints.ts"
@@ -124,7 +125,7 @@ export class AddressStock {
     const crowded = changes.flatMap((change) => this.#crowdedBy(change) ?? [])
     for (const id of crowded) this.#crowded.add(id)
     const mayFree = this.#crowded.size > 0 && changes.some(({ value }) => value === null)
-    if (snapshot || changes.some(({ type }) => type === "node")) this.#claiming.request()
+    if (snapshot || touches(changes, "node")) this.#claiming.request()
     else if (crowded.length > 0 || mayFree) this.#claiming.request(REFILL_DELAY_MS)
   }
 

@@ -14,6 +14,7 @@ import type { RequestParams } from "../../model/diagnostics/requests.ts"
 import { containerNameOf, RESERVATIONS_PER_CALL_MAX } from "../../model/endpoints/reservation.ts"
 import { hasServiceLabels } from "../../model/services/from-labels.ts"
 import { isUpgraded } from "../../model/versions.ts"
+import { hasRemovalOf, touches } from "../cluster-state/changes.ts"
 import { TAKEN_RETRIED_MS } from "../cluster-state/unreported-endpoints.ts"
 import type { AgentContext } from "../components.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
@@ -85,16 +86,15 @@ export class Reservations {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { former, nodeId } = this.deps
     this.#isUnsure ||= snapshot
-    const hasRemoved = (kind: string) => changes.some(({ type, value }) => type === kind && value === null)
     const endsWithEndpoint = ({ manager, reservation, service }: FormerAddress) =>
       (manager === null && reservation !== null) || service !== undefined
-    const mayEnd = hasRemoved("network")
+    const mayEnd = hasRemovalOf(changes, "network")
       ? former.all.length > 0
-      : hasRemoved("endpoint") && former.all.some(endsWithEndpoint)
+      : hasRemovalOf(changes, "endpoint") && former.all.some(endsWithEndpoint)
     const hasMember = changes.some(
       ({ type, value }) => type === "endpoint" && value?.nodeId === nodeId && hasServiceLabels(value.labels),
     )
-    const mayBeUpgraded = changes.some(({ type }) => type === "node") && former.all.some(({ claim }) => claim)
+    const mayBeUpgraded = touches(changes, "node") && former.all.some(({ claim }) => claim)
     if (snapshot || mayEnd || hasMember || mayBeUpgraded) this.#syncing.request(SYNC_DELAY_MS)
   }
 

@@ -9,6 +9,7 @@ import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { type RouteGroup, routeGroups } from "../../model/routing/router-namespace.ts"
 import { sortedRoutes } from "../../model/routing/view.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { routerObservations, routerProblems, viaObservations } from "./route-status.ts"
@@ -58,7 +59,7 @@ export class RouterNamespaces {
    * Updates the routers synchronously, so that their filters follow the routes before the node acknowledges the change.
    */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    if (snapshot || changes.some(({ type }) => type === "route")) this.#followRoutes()
+    if (snapshot || touches(changes, "route")) this.#followRoutes()
     if (this.#routers.size === 0 || (!snapshot && changes.length === 0)) return
     for (const router of this.#routers.values()) router.program()
     const mayMove = changes.some(

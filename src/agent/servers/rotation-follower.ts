@@ -8,6 +8,7 @@ import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { ROTATION_ID, type RotationRecord } from "../../model/nodes/authority.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { createKeyAndRequest, fingerprint, keyHash } from "../../transport/tls/certificates.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { changeIdentity, type Identity, formerAuthoritiesWith } from "../host/identity.ts"
 import { newProblem, type Problem, problemFromError } from "../../model/problem.ts"
@@ -46,8 +47,8 @@ export class RotationFollower implements Component {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     // Report the key again after a snapshot too, because a restored cluster may be older than the last report.
-    if (snapshot || changes.some(({ type }) => type === "rotation")) this.#reportedEpoch = null
-    const mayBeDue = snapshot || changes.some(({ type }) => type === "rotation" || type === "node")
+    if (snapshot || touches(changes, "rotation")) this.#reportedEpoch = null
+    const mayBeDue = snapshot || touches(changes, "rotation", "node")
     if (mayBeDue && this.#reportedEpoch !== this.deps.identity.recoveryEpoch) this.#job.request()
   }
 

@@ -9,6 +9,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { candidateAddresses, outsideAddresses } from "../../model/nodes/node-addresses.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { formatAddress, isHostPort, parseAddress, portsOf, withPort } from "../../transport/address.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { Component } from "../components.ts"
 import { type Identity, saveIdentity } from "../host/identity.ts"
 
@@ -234,7 +235,7 @@ export function followClusterState(
 ): Component {
   return {
     applyBatch({ snapshot, changes }, source) {
-      if (!snapshot && !changes.some(({ type }) => type === "node")) return
+      if (!snapshot && !touches(changes, "node")) return
       // Do not take the servers from the cached cluster state: it is saved with a delay and may be older than
       // `node.json`.
       if (source === "disk" && directory.hasRecords) return directory.update([], () => clusterState.nodes.values())

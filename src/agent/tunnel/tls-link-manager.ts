@@ -10,6 +10,7 @@ import { isDevice } from "../../transport/links/packet-batch.ts"
 import type { LinkCarrier } from "../../transport/links/packet-link.ts"
 import type { CallContext, ConnectOptions, Publisher } from "../../transport/peer.ts"
 import { peerBusy, protocolViolation } from "../../transport/session/session-errors.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext } from "../components.ts"
 import type { ConnectServer } from "../servers/server-dialer.ts"
 import { type AttachedLink, TlsLinkDialer } from "./tls-link-dialer.ts"
@@ -64,7 +65,7 @@ export class TlsLinkManager implements TlsLinks {
 
   /** Ends the links of nodes that have left the cluster or the tunnel, or have another address in it. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    if (this.#peers.size === 0 || !(snapshot || changes.some(({ type }) => type === "node"))) return
+    if (this.#peers.size === 0 || !(snapshot || touches(changes, "node"))) return
     for (const [id, { address, peer }] of this.#peers) {
       const now = this.#addressOrRefusal(id)
       if (now !== address) endLinks(peer, now instanceof OvlError ? now : undefined)

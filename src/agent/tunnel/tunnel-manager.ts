@@ -20,6 +20,7 @@ import {
 } from "../../model/tunnel/paths.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { carriesFrames, type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
@@ -128,8 +129,8 @@ export class TunnelManager {
     const isSamePresence = clusterState.presenceVersion === this.#presenceVersion
     if (!snapshot && isSamePresence && changes.every(({ type }) => type === "endpoint")) return
     this.#presenceVersion = clusterState.presenceVersion
-    if (snapshot || changes.some(({ type }) => type === "network" || type === "node")) this.#followUse()
-    this.#followTopology(changes.some(({ type }) => type === "node"))
+    if (snapshot || touches(changes, "network", "node")) this.#followUse()
+    this.#followTopology(touches(changes, "node"))
   }
 
   #followUse(): void {

@@ -10,6 +10,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { rangesOfHost, ROUTE_PREFIX_MIN } from "../../model/addresses/subnet-choice.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
@@ -66,7 +67,7 @@ export class HostRanges {
   /** A snapshot may come from a restored cluster with an old report. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (snapshot) this.#reported = null
-    if (this.#reported === null && (snapshot || changes.some(({ type }) => type === "node"))) this.mayHaveChanged()
+    if (this.#reported === null && (snapshot || touches(changes, "node"))) this.mayHaveChanged()
   }
 
   mayHaveChanged(): void {

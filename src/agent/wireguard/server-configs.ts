@@ -10,6 +10,7 @@ import type { Cluster } from "../../cluster/cluster.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { configOfFile, type ServerConfig, serverConfigSchema } from "../../model/wireguard/server-config.ts"
 import { newKeyPair } from "../../transport/wireguard-keys.ts"
+import { touches } from "../cluster-state/changes.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
@@ -106,7 +107,7 @@ export class ServerConfigs implements Component {
 
   applyBatch({ opening, snapshot, changes }: ChangeBatch): void {
     if (this.#entries.size === 0) return
-    if (this.#isSynced && (snapshot || changes.some(({ type }) => type === "network"))) this.#dropRemovedNetworks()
+    if (this.#isSynced && (snapshot || touches(changes, "network"))) this.#dropRemovedNetworks()
     if (!opening && !snapshot) return
     // A new change stream may come from a store that was restored.
     for (const networkId of this.#entries.keys()) this.#uncopied.add(networkId)

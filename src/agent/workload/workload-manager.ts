@@ -14,6 +14,7 @@ import { foldName } from "../../model/names.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
 import { localName, type WorkloadName, workloadKey } from "../../model/workloads/workload-name.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workloads/workload.ts"
+import { hasRemovalOf, touches } from "../cluster-state/changes.ts"
 import type { BatchSource } from "../components.ts"
 import { refreshCommand, stopSignalOf } from "./command-processes.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
@@ -82,15 +83,14 @@ export class WorkloadManager {
     // After a restore, this node drops the endpoints that the cluster refuses to take back.
     const isDropped = ({ type, value }: Change) => source === "here" && type === "endpoint" && !value
     const hasLost = changes.some((change) => isTakeover(change) || isDropped(change))
-    if (snapshot || hasLost || changes.some(({ type }) => type === "network")) this.lifecycle.networksChanged()
+    if (snapshot || hasLost || touches(changes, "network")) this.lifecycle.networksChanged()
     // The daemon's start brings a snapshot, and an older version may have written the files in /etc differently.
-    if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value))
+    if (snapshot || hasLost || hasRemovalOf(changes, "network"))
       this.#updateEtcFiles((record) => this.#etcFiles.refresh(record))
-    else if (changes.some(({ type }) => type === "service"))
-      this.#updateEtcFiles((record) => this.#etcFiles.refreshNames(record))
+    else if (touches(changes, "service")) this.#updateEtcFiles((record) => this.#etcFiles.refreshNames(record))
     else if (changes.some(({ type, value }) => type === "endpoint" && (!value || value.aliases)))
       this.#updateEtcFiles((record) => this.#etcFiles.refreshAliases(record))
-    if (changes.some(({ type }) => type === "network")) this.#etcFiles.followEgress(this.#table.running())
+    if (touches(changes, "network")) this.#etcFiles.followEgress(this.#table.running())
     const mayEndTenant = ({ type, id }: Change) => type === "tenant" || type === "network" || id === this.options.nodeId
     if (snapshot || changes.some(mayEndTenant)) this.tenantsChanged()
   }

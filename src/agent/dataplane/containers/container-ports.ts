@@ -12,6 +12,7 @@ import { DOCKER_GATEWAY_BRIDGE, type EdgeContainer } from "../../../model/kernel
 import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import { recordsEgress } from "../../../model/networks/network.ts"
 import { closingNetworks, recordingNetworks } from "../../../model/rules/egress.ts"
+import { hasRemovalOf, touches } from "../../cluster-state/changes.ts"
 import type { EdgeFilter } from "../edge/edge-filter.ts"
 import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
 import { ContainerGates } from "./container-gates.ts"
@@ -117,8 +118,8 @@ export class ContainerPorts implements Part {
   applyBatch({ snapshot, changes, localEndpoints }: Update): void {
     const own = localEndpoints.filter(isOfDockerDriver)
     for (const endpoint of own) this.#outdate(this.#namespaceOf(endpoint))
-    const mayHaveLost = this.#registered.size > 0 && changes.some(({ type, value }) => type === "endpoint" && !value)
-    if (snapshot || own.length > 0 || mayHaveLost || changes.some(({ type }) => type === "network")) this.refresh()
+    const mayHaveLost = this.#registered.size > 0 && hasRemovalOf(changes, "endpoint")
+    if (snapshot || own.length > 0 || mayHaveLost || touches(changes, "network")) this.refresh()
   }
 
   beginPass({ endpoints, withHost, namespaces }: PassRequest): void {

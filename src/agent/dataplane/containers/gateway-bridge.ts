@@ -12,6 +12,7 @@ import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/datapl
 import { DOCKER_GATEWAY_BRIDGE } from "../../../model/kernel/edge.ts"
 import { GATEWAY_BRIDGE_TABLE, type PortTranslation, type SegmentLimit } from "../../../model/kernel/gateway-bridge.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
+import { hasRemovalOf } from "../../cluster-state/changes.ts"
 import type { Part, PartContext, PassRequest, Update } from "../part.ts"
 import { newProblem, type Problem } from "../../../model/problem.ts"
 import { routesAtGateway } from "../../../model/networks/single-interface.ts"
@@ -82,7 +83,7 @@ export class GatewayBridge implements Part {
 
   applyBatch({ changes, localEndpoints }: Update): void {
     const own = localEndpoints.filter(isOfDockerDriver)
-    const mayHaveLost = this.families.length > 0 && changes.some(({ type, value }) => type === "endpoint" && !value)
+    const mayHaveLost = this.families.length > 0 && hasRemovalOf(changes, "endpoint")
     if (own.length > 0 || mayHaveLost) this.#updateHost()
   }
 

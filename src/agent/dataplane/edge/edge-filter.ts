@@ -30,6 +30,7 @@ import {
 } from "../../../overlay/edge-workloads.ts"
 import { egressIpv6OfId } from "../../../overlay/egress-ipv6.ts"
 import { addressSubnets, publicOnLink } from "../../../overlay/on-link.ts"
+import { touches } from "../../cluster-state/changes.ts"
 import type { EgressBridge } from "../egress-bridge.ts"
 import { endOfSlice, type Jobs } from "../jobs.ts"
 import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
@@ -181,7 +182,7 @@ export class EdgeFilter implements Part, Edge, LostClosures {
     this.#notOutside.clear()
     const changes = this.#workloads.apply(update)
     this.#note(changes)
-    if (changes.length > 0 || update.changes.some(({ type }) => type === "node")) this.#attemptWrite()
+    if (changes.length > 0 || touches(update.changes, "node")) this.#attemptWrite()
   }
 
   /** Throws `rules_refused` unless the kernel has the filter of each endpoint that needs one. */
