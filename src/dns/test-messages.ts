@@ -1,5 +1,6 @@
 /** For tests: encodes queries as a client does, and formats messages as text. */
 import { ipBytes, parseIp } from "../model/addresses/ip.ts"
+import { viewOf } from "../packets/fields.ts"
 import { parseQuery, type Query, TYPE } from "./message.ts"
 
 const TYPE_NAMES = new Map(Object.entries(TYPE).map(([name, number]) => [number, name]))
@@ -56,7 +57,7 @@ export function question(name: string, type: TypeName = "A", options: QuestionOp
  * web A?; web 1 A 10.65.10.2; edns 1232`. Throws for a malformed message.
  */
 export function readable(bytes: Uint8Array): string {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const view = viewOf(bytes)
   const flags = view.getUint16(2)
   const flagNames = FLAGS.filter(([bit]) => flags & bit).map(([, name]) => name)
   const parts = [[RCODE_NAMES[flags & 15], ...flagNames].join(" ")]

@@ -3,16 +3,17 @@
  * destination MAC of no interface, so the kernel of the receiving workload discards them before its firewall.
  */
 import { familyOf, ipBytes } from "../model/addresses/ip.ts"
-import { checksum } from "../model/diagnostics/icmp-echo.ts"
 import {
   concat,
   ETHERNET_BYTES,
   ETHERTYPE,
   IP_HEADER_BYTES,
+  ipPacket,
   macBytes,
   PROTOCOL,
   readMacText,
   readUint16,
+  transportChecksum,
   uint16,
 } from "./fields.ts"
 import { all, type Condition, match } from "./filter/condition.ts"
@@ -66,8 +67,8 @@ export function bridgeProbeFrame({ kind, isValid, port, macs, from, to }: Bridge
 function advertisement(from: string, to: string): Uint8Array {
   const addresses = concat(ipBytes(from), ipBytes(to))
   const message = concat([NEIGHBOUR_ADVERTISEMENT], new Uint8Array(7), ipBytes(from))
-  message.set(uint16(checksum(concat(addresses, uint16(PROTOCOL.icmp6), uint16(message.length), message))), 2)
-  return concat([0x60, 0, 0, 0], uint16(message.length), [PROTOCOL.icmp6, ND_HOP_LIMIT], addresses, message)
+  message.set(uint16(transportChecksum(addresses, PROTOCOL.icmp6, message)), 2)
+  return ipPacket(addresses, PROTOCOL.icmp6, ND_HOP_LIMIT, message)
 }
 
 /** Returns the destination MAC and the protocols of a frame, which identify a probe even if a rule rewrites its fields. */

@@ -5,7 +5,7 @@
 import { plural } from "../base/name-list.ts"
 import { formatIp } from "../model/addresses/ip.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../model/tunnel/addresses.ts"
-import { ETHERNET_BYTES, readMacText, readUint16 } from "./fields.ts"
+import { ETHERNET_BYTES, readMacText, readUint16, readUint32, viewOf } from "./fields.ts"
 
 export interface DecodedFrame {
   /** Ethernet addresses. */
@@ -49,7 +49,7 @@ class Bytes {
     return readUint16(this.bytes, at)
   }
   word(at: number): number {
-    return this.half(at) * 65_536 + this.half(at + 2)
+    return readUint32(this.bytes, at)
   }
   slice(from: number): Uint8Array {
     return this.bytes.subarray(Math.min(from, this.length))
@@ -237,7 +237,7 @@ const NAME_MAX_BYTES = 255
 /** Summarises a DNS message. Returns null if the message has no question or is truncated within it. */
 function dnsSummary(message: Uint8Array): string | null {
   if (message.length < HEADER_BYTES) return null
-  const view = new DataView(message.buffer, message.byteOffset, message.byteLength)
+  const view = viewOf(message)
   const flags = view.getUint16(2)
   if (view.getUint16(4) === 0) return null
   const question = questionName(message)

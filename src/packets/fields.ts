@@ -3,7 +3,6 @@ import { checksum } from "../model/diagnostics/icmp-echo.ts"
 
 export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
 export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
-
 export const FAMILIES = [4, 6] as const
 export const ETHERNET_BYTES = 14
 export const UDP_HEADER_BYTES = 8
@@ -35,6 +34,10 @@ export function readUint32(bytes: Uint8Array, at: number): number {
   return readUint16(bytes, at) * 0x1_0000 + readUint16(bytes, at + 2)
 }
 
+export function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+}
+
 export function macBytes(mac: string): number[] {
   return mac.split(":").map((byte) => Number.parseInt(byte, 16))
 }
@@ -50,6 +53,23 @@ export function ipv4Header(addresses: Bytes, protocol: number, ttl: number, payl
   const header = concat([0x45, 0], length, [0, 0, 0, 0, ttl, protocol, 0, 0], addresses)
   header.set(uint16(checksum(header)), 10)
   return header
+}
+
+/** Builds a packet of the family of `addresses`, which has the source followed by the destination. */
+export function ipPacket(addresses: Bytes, protocol: number, hopLimit: number, payload: Bytes): Uint8Array {
+  if (addresses.length === 8) return concat(ipv4Header(addresses, protocol, hopLimit, payload.length), payload)
+  return concat([0x60, 0, 0, 0], uint16(payload.length), [protocol, hopLimit], addresses, payload)
+}
+
+/** The checksum of a payload and its pseudo-header, whose sum is the same in both families (RFC 9293, 3.1). */
+export function transportChecksum(addresses: Bytes, protocol: number, payload: Uint8Array): number {
+  return checksum(Buffer.concat([concat(addresses, uint16(protocol), uint16(payload.length)), payload]))
+}
+
+/** Fills in the checksum of a datagram. Zero is sent as 0xffff, because zero means "no checksum" (RFC 768). */
+export function withUdpChecksum(addresses: Bytes, datagram: Uint8Array): Uint8Array {
+  datagram.set(uint16(transportChecksum(addresses, PROTOCOL.udp, datagram.fill(0, 6, 8)) || 0xffff), 6)
+  return datagram
 }
 
 /** Builds a UDP datagram whose checksum is zero. */

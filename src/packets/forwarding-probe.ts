@@ -3,13 +3,12 @@
  * and a random nonce, both of which NAT leaves alone.
  */
 import { ipBytes } from "../model/addresses/ip.ts"
-import { checksum } from "../model/diagnostics/icmp-echo.ts"
 import {
   concat,
   ETHERNET_BYTES,
   ETHERTYPE,
   IP_HEADER_BYTES,
-  ipv4Header,
+  ipPacket,
   macBytes,
   PROTOCOL,
   readUint16,
@@ -17,6 +16,7 @@ import {
   udpDatagram,
   uint16,
   uint32,
+  withUdpChecksum,
 } from "./fields.ts"
 import { TCP_FLAGS, tcpPacket } from "./tcp-segment.ts"
 
@@ -35,7 +35,6 @@ export const SERIES_MASK = 0xffff_ff00
 /** The source ports of probes, which lie above Linux's ephemeral ports. */
 export const PROBE_PORTS = [61_000, 65_535] as const
 
-const UDP_CHECKSUM_AT = 6
 const HOP_LIMIT = 64
 
 export interface ProbeId {
@@ -59,10 +58,7 @@ export function probeSegment(probe: ForwardingProbe): Uint8Array {
   const to = ipBytes(probe.to)
   if (protocol === "tcp") return probePacket(probe, "syn").subarray(IP_HEADER_BYTES[to.length === 4 ? 4 : 6])
   const datagram = udpDatagram(sourcePort, port, concat(uint32(mark), uint32(nonce)))
-  const sum = checksum(concat(from, to, uint16(PROTOCOL.udp), uint16(datagram.length), datagram))
-  // A checksum of zero is sent as 0xffff, because zero means "no checksum" (RFC 768).
-  datagram.set(uint16(sum || 0xffff), UDP_CHECKSUM_AT)
-  return datagram
+  return withUdpChecksum(concat(from, to), datagram)
 }
 
 type TcpProbe = Omit<ForwardingProbe, "protocol">
@@ -80,11 +76,7 @@ export function probeFrame(
 
 function udpPacket(probe: ForwardingProbe): Uint8Array {
   const addresses = concat(ipBytes(probe.from), ipBytes(probe.to))
-  const datagram = probeSegment(probe)
-  const header = probe.to.includes(":")
-    ? concat([0x60, 0, 0, 0], uint16(datagram.length), [PROTOCOL.udp, HOP_LIMIT], addresses)
-    : ipv4Header(addresses, PROTOCOL.udp, HOP_LIMIT, datagram.length)
-  return concat(header, datagram)
+  return ipPacket(addresses, PROTOCOL.udp, HOP_LIMIT, probeSegment(probe))
 }
 
 function probePacket({ mark, nonce, from, to, sourcePort, port }: TcpProbe, flag: "syn" | "rst"): Uint8Array {

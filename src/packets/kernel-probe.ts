@@ -5,7 +5,7 @@
  */
 import { type Family, familyOf, ipBytes } from "../model/addresses/ip.ts"
 import { PAYLOAD_AT, VXLAN_FLAGS } from "../model/diagnostics/probe-packet.ts"
-import { concat, ETHERTYPE, IP_HEADER_BYTES, macBytes, uint16, uint32 } from "./fields.ts"
+import { concat, ETHERTYPE, IP_HEADER_BYTES, macBytes, uint16, uint32, viewOf } from "./fields.ts"
 import { TCP_FLAGS, tcpPacket } from "./tcp-segment.ts"
 
 const SOURCE_PORT = 0x6f76
@@ -41,5 +41,5 @@ export function resetWords(family: Family): { offset: number; value: number }[] 
  */
 export function tokenOfReset(payload: Uint8Array, family: Family): number | null {
   const at = PAYLOAD_AT + IP_HEADER_BYTES[family] + ACKNOWLEDGEMENT_AT
-  return payload.length < at + 4 ? null : new DataView(payload.buffer, payload.byteOffset).getUint32(at) - 1
+  return payload.length < at + 4 ? null : viewOf(payload).getUint32(at) - 1
 }

@@ -7,7 +7,16 @@ import { familyOf, parseSubnet, subnetContains, ipBytes } from "../model/address
 import { checksum } from "../model/diagnostics/icmp-echo.ts"
 import { type GuestAddress, guestAddresses, type GuestLink } from "../model/endpoints/guest.ts"
 import { ipFrame, routerAddress } from "./dhcp/frames.ts"
-import { concat, ETHERNET_BYTES, ETHERTYPE, PROTOCOL, readMacText, readUint16, uint16 } from "./fields.ts"
+import {
+  concat,
+  ETHERNET_BYTES,
+  ETHERTYPE,
+  PROTOCOL,
+  readMacText,
+  readUint16,
+  uint16,
+  withUdpChecksum,
+} from "./fields.ts"
 import { all, any, type Condition, conditionOf, hasMac, longerThan, not, UNTAGGED } from "./filter/condition.ts"
 import { parseFilter } from "./filter/expression.ts"
 
@@ -82,8 +91,7 @@ function fragmentsOf(frame: Uint8Array, mtu: number): Uint8Array[] {
   const payload = Buffer.from(ip.subarray(headerBytes))
   if (ip[9] === PROTOCOL.udp && place === 0) {
     // The UDP checksum is computed here, because a guest with offloads leaves it to its device.
-    const pseudoHeader = concat(ip.subarray(12, 20), [0, PROTOCOL.udp], uint16(payload.length))
-    payload.writeUInt16BE(checksum(Buffer.concat([pseudoHeader, payload.fill(0, 6, 8)])) || 0xffff, 6)
+    withUdpChecksum(ip.subarray(12, 20), payload)
   }
   const step = (mtu - headerBytes) & ~7
   return Array.from({ length: Math.ceil(payload.length / step) }, (_, index) => {

@@ -1,6 +1,5 @@
 /** IP packets with a TCP segment that has neither options nor data. */
-import { checksum } from "../model/diagnostics/icmp-echo.ts"
-import { concat, ipv4Header, PROTOCOL, uint16, uint32 } from "./fields.ts"
+import { concat, ipPacket, PROTOCOL, transportChecksum, uint16, uint32 } from "./fields.ts"
 
 export const TCP_FLAGS = { syn: 0x02, rst: 0x04, ack: 0x10 } as const
 const HEADER_BYTES = 20
@@ -23,11 +22,6 @@ export function tcpPacket(from: TcpEnd, to: TcpEnd, flags: number, sequence: num
     [(HEADER_BYTES / 4) << 4, flags],
     new Uint8Array(6),
   )
-  // The pseudo-headers of both families have the same sum (RFC 9293, 3.1).
-  segment.set(uint16(checksum(concat(addresses, uint16(PROTOCOL.tcp), uint16(segment.length), segment))), CHECKSUM_AT)
-  const header =
-    to.address.length === 4
-      ? ipv4Header(addresses, PROTOCOL.tcp, HOP_LIMIT, segment.length)
-      : concat([0x60, 0, 0, 0], uint16(segment.length), [PROTOCOL.tcp, HOP_LIMIT], addresses)
-  return concat(header, segment)
+  segment.set(uint16(transportChecksum(addresses, PROTOCOL.tcp, segment)), CHECKSUM_AT)
+  return ipPacket(addresses, PROTOCOL.tcp, HOP_LIMIT, segment)
 }

@@ -1,7 +1,17 @@
 /** Builds the packets that a trace sends, and recognises them anywhere on their path, even behind NAT. */
 import { type Family, ipBytes } from "../model/addresses/ip.ts"
 import { checksum } from "../model/diagnostics/icmp-echo.ts"
-import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, readUint16 } from "./fields.ts"
+import {
+  concat,
+  ETHERNET_BYTES,
+  IP_HEADER_BYTES,
+  PROTOCOL,
+  readUint16,
+  transportChecksum,
+  udpDatagram,
+  viewOf,
+  withUdpChecksum,
+} from "./fields.ts"
 
 export const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
@@ -42,9 +52,7 @@ export function encodeSynMark(options: { token: Uint8Array; from: string; to: st
   segment[12] = (TCP_BYTES / 4) << 4
   segment[13] = SYN
   view.setUint16(14, 64_240)
-  // RFC 9293, section 3.1: the checksum covers addresses, protocol and length too.
-  const length = [0, PROTOCOL.tcp, 0, TCP_BYTES]
-  view.setUint16(16, checksum(new Uint8Array([...from, ...to, ...length, ...segment])))
+  view.setUint16(16, transportChecksum(concat(from, to), PROTOCOL.tcp, segment))
   return segment
 }
 
@@ -59,15 +67,8 @@ export const DATAGRAM_TOKEN_AT = UDP_BYTES + 2 + COOKIE_QUERY.length
 /** A UDP datagram with the token as the cookie of a DNS query. */
 export function encodeDatagramMark(options: { token: Uint8Array; from: string; to: string; port: number }): Uint8Array {
   const { token, port } = options
-  const datagram = new Uint8Array([...new Uint8Array(UDP_BYTES), ...token.subarray(0, 2), ...COOKIE_QUERY, ...token])
-  const view = viewOf(datagram)
-  view.setUint16(0, datagramPortOf(token))
-  view.setUint16(2, port)
-  view.setUint16(4, datagram.length)
-  const pseudoHeader = [...ipBytes(options.from), ...ipBytes(options.to), 0, PROTOCOL.udp, 0, datagram.length]
-  // A checksum of zero is sent as 0xffff, because zero means "no checksum" (RFC 768).
-  view.setUint16(6, checksum(new Uint8Array([...pseudoHeader, ...datagram, 0])) || 0xffff)
-  return datagram
+  const datagram = udpDatagram(datagramPortOf(token), port, concat(token.subarray(0, 2), COOKIE_QUERY, token))
+  return withUdpChecksum(concat(ipBytes(options.from), ipBytes(options.to)), datagram)
 }
 
 /**
@@ -178,8 +179,4 @@ function payloadOf(packet: Uint8Array): { protocol: number; payload: Uint8Array 
   const first = packet[0] ?? 0
   if (first >> 4 === 6) return { protocol: packet[6] ?? 0, payload: packet.subarray(IP_HEADER_BYTES[6]) }
   return { protocol: first >> 4 === 4 ? (packet[9] ?? 0) : 0, payload: packet.subarray((first & 0xf) * 4) }
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }

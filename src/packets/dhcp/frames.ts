@@ -6,16 +6,17 @@ import type { GuestLease } from "../../model/endpoints/guest.ts"
 import {
   type Bytes,
   concat,
-  macBytes,
-  readUint16,
-  uint16,
-  uint32,
   ETHERNET_BYTES,
   ETHERTYPE,
   IP_HEADER_BYTES,
+  ipPacket,
+  macBytes,
   PROTOCOL,
-  ipv4Header,
+  readUint16,
+  transportChecksum,
   udpDatagram,
+  uint16,
+  uint32,
 } from "../fields.ts"
 
 export const DHCP_PORTS = { 4: { server: 67, client: 68 }, 6: { server: 547, client: 546 } } as const
@@ -73,15 +74,12 @@ type Macs = Pick<GuestLease, "mac" | "gatewayMac">
  * followed by the destination.
  */
 export function ipFrame(lease: Macs, addresses: Uint8Array, protocol: number, payload: Uint8Array): Uint8Array {
-  const pseudoHeader = protocol === PROTOCOL.icmp ? [] : concat(addresses, [0, protocol], uint16(payload.length))
-  const sum = checksum(concat(pseudoHeader, payload))
+  const sum = protocol === PROTOCOL.icmp ? checksum(payload) : transportChecksum(addresses, protocol, payload)
   // A checksum of zero is sent as 0xffff, because zero means "no checksum" (RFC 768).
   payload.set(uint16(sum || 0xffff), protocol === PROTOCOL.udp ? 6 : 2)
   const family = addresses.length === 8 ? 4 : 6
   const ethernet = concat(destinationMac(lease, addresses), macBytes(lease.gatewayMac), uint16(ETHERTYPE[family]))
-  if (family === 6)
-    return concat(ethernet, [0x60, 0, 0, 0], uint16(payload.length), [protocol, HOP_LIMIT], addresses, payload)
-  return concat(ethernet, ipv4Header(addresses, protocol, HOP_LIMIT, payload.length), payload)
+  return concat(ethernet, ipPacket(addresses, protocol, HOP_LIMIT, payload))
 }
 
 /**

@@ -3,6 +3,8 @@
  * Each function returns whole blocks, so that a file that ends after any of them is valid.
  */
 
+import { viewOf } from "../fields.ts"
+
 const SECTION = 0x0a0d0d0a
 const INTERFACE = 1
 const STATISTICS = 5
@@ -158,7 +160,7 @@ export class BlockSplitter {
    */
   add(chunk: Uint8Array): Uint8Array {
     const data = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
-    const view = new DataView(data.buffer, data.byteOffset, data.byteLength)
+    const view = viewOf(data)
     let end = 0
     while (data.length - end >= 12) {
       const total = view.getUint32(end + 4, true)
@@ -176,7 +178,7 @@ export class BlockSplitter {
  * `skipFrame` is given, it is called for each frame instead of parsing the frame.
  */
 export function parseBlocks(whole: Uint8Array, skipFrame?: () => void): Block[] {
-  const view = new DataView(whole.buffer, whole.byteOffset, whole.byteLength)
+  const view = viewOf(whole)
   const blocks: Block[] = []
   for (let at = 0; at < whole.length;) {
     const total = view.getUint32(at + 4, true)
@@ -190,7 +192,7 @@ export function parseBlocks(whole: Uint8Array, skipFrame?: () => void): Block[] 
 }
 
 function parseBlock(bytes: Uint8Array): Block {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const view = viewOf(bytes)
   const type = view.getUint32(0, true)
   const text = (value: Uint8Array | undefined) => (value ? new TextDecoder().decode(value) : null)
   if (type === SECTION) return { kind: "section", comment: text(optionsOf(view, 24).get(OPTION_COMMENT)) }
@@ -203,7 +205,7 @@ function parseBlock(bytes: Uint8Array): Block {
     const options = optionsOf(view, 20)
     const counter = (code: number) => {
       const value = options.get(code)
-      return value?.length === 8 ? Number(new DataView(value.buffer, value.byteOffset).getBigUint64(0, true)) : 0
+      return value?.length === 8 ? Number(viewOf(value).getBigUint64(0, true)) : 0
     }
     const received = counter(STATISTICS_RECEIVED)
     return {
