@@ -25,10 +25,10 @@ const REASONS = {
 
 /** What the search of a container's networks has found. `link` is the name that the alias of a link stands for. */
 export interface ContainerFinding {
-  named?: Named | undefined
-  link?: string | undefined
+  named?: Named
+  link?: string
   /** The addresses of the containers that have the name on another driver's network. */
-  neighbours?: NameTarget[] | undefined
+  neighbours?: NameTarget[]
 }
 
 /** Explains a name, which must be in lower case. `finding` replaces the lookup for a container of Docker. */

@@ -62,7 +62,7 @@ export interface DnsClient {
   /** The container runtime, such as `podman`, if the workload is a container. */
   program?: string
   /** The facts on which the choice among containers depends. The default is any workload of this node. */
-  asker?: Asker | undefined
+  asker?: Asker
   /**
    * True if the client is the host itself. Its queries are never forwarded, because they would go to its own resolver
    * and could come back.

@@ -38,10 +38,10 @@ export interface ClusterIdentity {
   /** Incremented by each disaster recovery, so that servers left behind cannot rejoin. 0 in a new cluster. */
   recoveryEpoch: number
   /** Exchanges recovery histories with other servers. It is set only on a server with the embedded store. */
-  witness?: RecoveryWitness | undefined
+  witness?: RecoveryWitness
   /** The version to which the cluster was raised. Nodes of earlier releases are refused. */
-  clusterVersion?: string | undefined
-  versionWitness?: VersionWitness | undefined
+  clusterVersion?: string
+  versionWitness?: VersionWitness
 }
 
 export interface VersionWitness {

@@ -226,5 +226,5 @@ function parse(text: string, self: { clusterId: string; nodeId: string }): Clust
 }
 
 function checksum(text: string): string {
-  return createHash("sha256").update(text).digest("hex")
+  return Bun.SHA256.hash(text, "hex")
 }

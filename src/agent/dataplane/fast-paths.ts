@@ -61,7 +61,7 @@ interface FastPath {
    * The targets (the members' addresses and ports) that remain after the running sweep of unused targets. It is
    * undefined while no sweep runs.
    */
-  nextTargets?: FastPathTargets | undefined
+  nextTargets?: FastPathTargets
   /** The TCP ports of rules that only keep open connections. Their frames stay in the bridge. */
   keptPorts: Set<number>
   /** True if conntrack may have entries of connections that have taken the fast path since. */

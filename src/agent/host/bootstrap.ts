@@ -84,7 +84,7 @@ export interface BootstrapResult {
   /** True if a recovery has stopped this server, and the token is of a newer authority of the recovered cluster. */
   hasTokenOfRecovered?: boolean
   /** Set if the token is of a newer authority of this cluster, which no longer has this node. */
-  removal?: OvlError | undefined
+  removal?: OvlError
 }
 
 /**

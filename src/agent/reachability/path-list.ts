@@ -33,7 +33,7 @@ interface PathHistory {
   /** When the tunnel was last needed because of a fault of plain VXLAN. */
   neededAt: number
   /** The state of the probes that must pass the tunnel before frames move there. Absent while none are needed. */
-  trial?: "due" | "running" | "passed" | undefined
+  trial?: "due" | "running" | "passed"
 }
 
 export interface PathListOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "log"> {

@@ -125,7 +125,7 @@ function pieces(connection: PeerConnection, id: string, first: Uint8Array, finis
 export interface ForwardingNode {
   client: string
   /** The tenants to which the forwarding node is limited; undefined if it is not limited. */
-  tenants?: readonly string[] | undefined
+  tenants?: readonly string[]
   signal: AbortSignal
 }
 

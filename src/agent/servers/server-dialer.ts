@@ -22,7 +22,7 @@ export type ConnectServer = (nodeId: string, options?: Limits) => Promise<PeerCo
 export interface ServerDialerOptions {
   identity: Identity
   directory: ServerDirectory
-  witness?: RecoveryWitness | undefined
+  witness?: RecoveryWitness
   clock: Clock
   /** Opens one connection. The default is TLS with the node's certificate. */
   connect?: (options: ConnectOptions) => Promise<PeerConnection>

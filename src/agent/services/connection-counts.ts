@@ -3,7 +3,7 @@
  * service's address, and the member's node a published port, so the sum over all nodes has each connection once.
  */
 import { runInBackground } from "../../base/steps.ts"
-import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, hostPrefix } from "../../model/addresses/ip.ts"
 import type { RequestAnswer, RequestParams } from "../../model/diagnostics/requests.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { hiddenNamespace, HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
@@ -34,7 +34,7 @@ export async function countConnections(
   }
   const netns = hiddenNamespace(networkId)
   if (kernel.identify(netns) !== null) {
-    const subnets = service.vips.map((vip) => `${vip}/${familyOf(vip) === 4 ? 32 : 128}`)
+    const subnets = service.vips.map(hostPrefix)
     await add(netns, { subnets, ports: service.ports }, (endpoint) => addressesOf(endpoint).map(bareIp))
   }
   if (service.publish.length > 0 && endpoints.some((endpoint) => endpoint.nodeId === nodeId)) {

@@ -29,7 +29,7 @@ export interface StatusFacts {
   authority?: string
   /** Whether this node's certificate authority has ever been replaced. */
   hasRotated?: boolean
-  clocks?: ClockReading | undefined
+  clocks?: ClockReading
   kernel: KernelHealth
   /** The problems of the node's components, by name. `leaderClock` has those of the comparison of clocks. */
   components: Partial<Record<ComponentName | "leaderClock", Problem[]>>
@@ -45,9 +45,9 @@ export interface StatusFacts {
   paths?: PathView[]
   /** The time of the newest scheduled backup; left out if no backups are scheduled on this node. */
   backup?: { newest: string | null }
-  localBackups?: LocalBackupView[] | undefined
+  localBackups?: LocalBackupView[]
   /** The time of the last recorded backup; left out on a client, and if no backup is recorded. */
-  lastBackup?: string | undefined
+  lastBackup?: string
   /** The address of `--dns`. */
   dns?: string
   /** The state of the CNI plugin; left out if the plugin is not installed. */

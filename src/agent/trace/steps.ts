@@ -17,7 +17,7 @@ export interface TraceFacts {
   /** The target's node and the reason, if that node takes no part in the trace. */
   silent: { node: string; why: string } | null
   /** What the rules say about the packet. Set if it crosses a closed network, or leaves by closed egress. */
-  verdict?: Verdict | undefined
+  verdict?: Verdict
 }
 
 export interface Step {

@@ -22,7 +22,7 @@ export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "si
   target: EndpointRecord | null
   network: NetworkRecord
   /** The node that has the destination address. It is set only for a path through the egress bridge. */
-  host?: NodeRecord | undefined
+  host?: NodeRecord
   /** Whether `host` is the source's own node. */
   isOwnHost: boolean
   /** Whether the user has chosen the packet size. */

@@ -1,6 +1,6 @@
 /** Notices that IPsec policies of the host drop packets, by the counters of Documentation/networking/xfrm_proc.rst. */
-import { readFileSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
+import { readTextOrEmpty } from "../../linux/files/atomic-files.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { readAddress } from "../../netlink/address-bytes.ts"
 import { AF_INET } from "../../netlink/constants.ts"
@@ -52,6 +52,6 @@ function decodePolicy({ bytes, view, start }: ReceivedMessage) {
 
 /** Returns the number of packets that policies have dropped. It is 0 on a kernel without these counters. */
 export function ipsecDrops(): number {
-  const counters = tryOr("", () => readFileSync("/proc/net/xfrm_stat", "latin1"))
+  const counters = readTextOrEmpty("/proc/net/xfrm_stat")
   return counters.matchAll(POLICY_DROPS).reduce((sum, [, count]) => sum + Number(count), 0)
 }

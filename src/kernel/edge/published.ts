@@ -4,7 +4,6 @@
  * They run at the hook `forward`, which neither the host's own connections nor those to its programs pass. They judge
  * every packet of both directions by the source of its connection, so a removed source is cut off at once.
  */
-import { createHash } from "node:crypto"
 import { tryOr } from "../../base/errors.ts"
 import { type Family, familyOf, ipText, parseSubnet } from "../../model/addresses/ip.ts"
 import { EDGE_TABLE } from "../../model/kernel/edge.ts"
@@ -46,7 +45,7 @@ export function publishedContents(published: readonly PortSources[]): Contents {
   const contents: Contents = { chains, hooks: new Map([[BASE_CHAIN.name, BASE_CHAIN]]), elements: new Map() }
   const ranges: Range[] = []
   for (const { target, sources } of published) {
-    const chain = SOURCES_PREFIX + createHash("sha256").update(sources.join()).digest("hex").slice(0, 16)
+    const chain = SOURCES_PREFIX + Bun.SHA256.hash(sources.join(), "hex").slice(0, 16)
     chains.getOrInsertComputed(chain, () => sourceRules(sources))
     if (typeof target === "string")
       setOf(contents, workloadsMap(familyOf(target))).set(addressHex(target), jumpValue(chain))

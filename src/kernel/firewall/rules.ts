@@ -128,7 +128,7 @@ interface EgressRules {
   /** True if a service has a published port. */
   hasTransit: boolean
   /** The addresses of Docker's containers, to which the host is not closed. */
-  containers?: string | undefined
+  containers?: string
   /** True if packets from the bridge may have CONTAINER_BIT. */
   hasContainers: boolean
 }

@@ -2,6 +2,7 @@
 import { fstatSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { libc } from "../ffi.ts"
+import { readTextOrEmpty } from "../files/atomic-files.ts"
 
 export function listPids(): number[] {
   return readdirSync("/proc")
@@ -19,9 +20,7 @@ export function threadsOf(pid: number): number[] {
  * CONFIG_PROC_CHILDREN (proc_tid_children(5)).
  */
 export function childrenOf(pid: number): number[] {
-  const lists = threadsOf(pid).map((tid) =>
-    tryOr("", () => readFileSync(`/proc/${pid}/task/${tid}/children`, "latin1")),
-  )
+  const lists = threadsOf(pid).map((tid) => readTextOrEmpty(`/proc/${pid}/task/${tid}/children`))
   return lists.flatMap((list) => list.split(" ").filter(Boolean).map(Number))
 }
 
@@ -40,14 +39,14 @@ export function lockHolder(fd: number): number | null {
     return file.dev === dev && file.ino === ino && holdsLock(pid, its)
   }
   // /proc/locks only gives candidates, because on btrfs and overlayfs its device number differs from that of stat(2).
-  const locks = tryOr("", () => readFileSync("/proc/locks", "latin1")).matchAll(/FLOCK .* (\d+) \w+:\w+:(\d+) /g)
+  const locks = readTextOrEmpty("/proc/locks").matchAll(/FLOCK .* (\d+) \w+:\w+:(\d+) /g)
   const candidates = [...locks].flatMap(([, pid, inode]) => (Number(inode) === ino ? Number(pid) : []))
   return candidates.find((pid) => descriptorsOf(pid).some((each) => tryOr(false, () => holds(pid, each.fd)))) ?? null
 }
 
 /** Returns the pids of all processes that hold flock(2) on any file. Reading /proc/locks takes some milliseconds. */
 export function lockingPids(): number[] {
-  const locks = tryOr("", () => readFileSync("/proc/locks", "latin1")).matchAll(/^\d+: FLOCK +\w+ +\w+ +(\d+) /gm)
+  const locks = readTextOrEmpty("/proc/locks").matchAll(/^\d+: FLOCK +\w+ +\w+ +(\d+) /gm)
   return [...new Set(locks.map(([, pid]) => Number(pid)))]
 }
 
@@ -88,7 +87,7 @@ export function epollInstances(): number[] {
  * empty if the instance was closed.
  */
 export function epollInfo(epoll: number): string {
-  return tryOr("", () => readFileSync(`/proc/self/fdinfo/${epoll}`, "latin1"))
+  return readTextOrEmpty(`/proc/self/fdinfo/${epoll}`)
 }
 
 /**

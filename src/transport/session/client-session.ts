@@ -78,7 +78,7 @@ class ClientSession implements PeerConnection {
   }
 
   async call(method: string, params: unknown, options: { timeoutMs?: number } = {}): Promise<unknown> {
-    if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
+    this.#requireOpen()
     if (this.#calls.size >= this.options.limits.callsMax) throw peerBusy("too many pending calls")
     const id = this.#nextId()
     this.#channel.sendIfRoom(FrameType.call, id, { method, params })
@@ -103,11 +103,11 @@ class ClientSession implements PeerConnection {
     const id = this.#nextId()
     let live = true
     try {
-      if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
+      this.#requireOpen()
       if (this.#subscriptions.size >= this.options.limits.subscriptionsMax) throw peerBusy("too many subscriptions")
       this.#channel.sendIfRoom(FrameType.subscribe, id, { method, params })
       // Sending closes the session when the peer is too slow.
-      if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
+      this.#requireOpen()
       this.#subscriptions.set(id, { onMessage, onEnd })
     } catch (thrown) {
       // Call `onEnd` asynchronously, as for every other end, so that the caller has the subscription by then.
@@ -200,6 +200,10 @@ class ClientSession implements PeerConnection {
     const subscription = this.#subscriptions.get(frame.id)
     this.#subscriptions.delete(frame.id)
     subscription?.onEnd(frame.body === undefined ? undefined : decodeError(frame.body))
+  }
+
+  #requireOpen(): void {
+    if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
   }
 
   #closed(error?: OvlError): void {

@@ -2,7 +2,7 @@
  * The cluster's certificate authority: creates its key and signs node certificates that contain the node's identity.
  * EC P-256 and SHA-256 throughout.
  */
-import { createHash, createPrivateKey, createPublicKey, KeyObject, randomBytes, X509Certificate } from "node:crypto"
+import { createPrivateKey, createPublicKey, KeyObject, randomBytes, X509Certificate } from "node:crypto"
 import type { PublicKey } from "@peculiar/x509"
 import { assert } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -116,14 +116,12 @@ export async function signRequest(authority: Authority, csrPem: string, subject:
 
 /** SHA-256 of a certificate (its DER form), as 64 hexadecimal digits. */
 export function fingerprint(certPem: string): string {
-  return createHash("sha256").update(new X509Certificate(certPem).raw).digest("hex")
+  return Bun.SHA256.hash(new X509Certificate(certPem).raw, "hex")
 }
 
 /** SHA-256 of a certificate's SubjectPublicKeyInfo, as 64 hexadecimal digits. The certificate is in PEM or DER. */
 export function keyHash(certificate: string | Uint8Array): string {
-  return createHash("sha256")
-    .update(new X509Certificate(certificate).publicKey.export({ format: "der", type: "spki" }))
-    .digest("hex")
+  return Bun.SHA256.hash(new X509Certificate(certificate).publicKey.export({ format: "der", type: "spki" }), "hex")
 }
 
 /** Whether the authority's own key has signed the certificate, which is in DER. */

@@ -4,7 +4,7 @@
  * store, which keeps only a hash of `secret`. Secrets are long and random, so that a plain hash is sufficient. Tokens
  * for the API, for limited nodes and for joins alone begin with `ovl2`, which is part of their hash.
  */
-import { createHash, timingSafeEqual } from "node:crypto"
+import { timingSafeEqual } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import { isPresharedToken } from "../../model/nodes/tokens.ts"
@@ -68,7 +68,7 @@ export function isRestrictedToken(text: string): boolean {
 
 /** The stored hash of a secret: SHA-256, 64 hexadecimal digits. */
 export function hashSecret(secret: string): string {
-  return createHash("sha256").update(secret).digest("hex")
+  return Bun.SHA256.hash(secret, "hex")
 }
 
 /** Compares a secret with a stored hash in constant time. */

@@ -5,7 +5,6 @@
  * This takes two connections: the first one only fetches the authority's certificate and compares it with the
  * fingerprint in the token; the second one trusts that authority alone, so that the TLS library verifies the server.
  */
-import { createHash } from "node:crypto"
 import type { DetailedPeerCertificate } from "node:tls"
 import type { Clock } from "../../base/clock.ts"
 import type { KindOf } from "../../base/codes/codes.ts"
@@ -110,7 +109,7 @@ const CHAIN_MAX_CERTIFICATES = 4
 export function findAuthority(chain: DetailedPeerCertificate, authority: string): string | null {
   let certificate: DetailedPeerCertificate | undefined = chain
   for (let depth = 0; certificate?.raw && depth < CHAIN_MAX_CERTIFICATES; depth++) {
-    if (createHash("sha256").update(certificate.raw).digest("hex") === authority) {
+    if (Bun.SHA256.hash(certificate.raw, "hex") === authority) {
       const base64 = certificate.raw.toString("base64")
       return `-----BEGIN CERTIFICATE-----\n${base64.replace(/.{64}/g, "$&\n")}\n-----END CERTIFICATE-----\n`
     }
