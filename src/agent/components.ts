@@ -9,7 +9,7 @@ import type { Measure } from "../base/measures.ts"
 import type { Random } from "../base/random.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
-import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
+import type { Change, ChangeBatch, ClusterState } from "../model/cluster-state.ts"
 import type { Observation } from "../model/nodes/observation.ts"
 import type { ServiceTracker } from "../model/services/tracker.ts"
 import type { EventBus } from "./events/event-bus.ts"
@@ -36,6 +36,15 @@ export interface AgentContext {
 
 /** Source of a change: the cluster, the cache on disk, or this node itself, which may be ahead of the cluster. */
 export type BatchSource = "cluster" | "disk" | "here"
+
+/** Whether a record of one of these types has been added, changed or removed. */
+export function touches(changes: readonly Change[], ...types: Change["type"][]): boolean {
+  return changes.some(({ type }) => types.includes(type))
+}
+
+export function hasRemovalOf(changes: readonly Change[], removedType: Change["type"]): boolean {
+  return changes.some(({ type, value }) => type === removedType && value === null)
+}
 
 export interface Component {
   /** Starts the component. The daemon is ready when all components have started; an error ends the daemon's start. */

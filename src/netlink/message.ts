@@ -5,7 +5,6 @@
  */
 import { assert } from "../base/assert.ts"
 import { OvlError } from "../base/errors.ts"
-import { viewOf } from "../packets/fields.ts"
 import { NLA_F_NESTED, NLA_TYPE_MASK, NLMSG_HEADER_BYTES } from "./constants.ts"
 import { addressBytes, readAddress, readMac, writeAddress, writeMac } from "./address-bytes.ts"
 
@@ -296,7 +295,7 @@ export interface ReceivedMessage {
 
 /** Calls `visit` for each message in the first `length` bytes. Throws on a header that does not fit. */
 export function forEachMessage(bytes: Uint8Array, length: number, visit: (message: ReceivedMessage) => void): void {
-  const view = viewOf(bytes)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   let position = 0
   while (position < length) {
     if (length - position < NLMSG_HEADER_BYTES) throw malformed(`${length - position} bytes after the messages`)

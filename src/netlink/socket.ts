@@ -4,7 +4,6 @@
  * collects them.
  */
 import { assert } from "../base/assert.ts"
-import { viewOf } from "../packets/fields.ts"
 import {
   AttributeReader,
   forEachMessage,
@@ -309,7 +308,7 @@ function extendedText(bytes: Uint8Array, view: DataView, at: number, length: num
 
 /** The message with this index among consecutive messages. */
 function nthMessage(bytes: Uint8Array, index: number): Uint8Array {
-  const view = viewOf(bytes)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   let position = 0
   for (let i = 0; i < index; i++) position += (view.getUint32(position, true) + 3) & ~3
   return bytes.subarray(position, position + view.getUint32(position, true))

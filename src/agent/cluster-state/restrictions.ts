@@ -5,9 +5,8 @@
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import { lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
 import { closesWorkload } from "../../overlay/edge-workloads.ts"
-import type { AgentContext } from "../components.ts"
+import { type AgentContext, hasRemovalOf } from "../components.ts"
 import { enforcesRules } from "../../model/networks/closed-to.ts"
-import { hasRemovalOf } from "./changes.ts"
 
 export class Restrictions {
   /**

@@ -20,7 +20,7 @@ import {
   networkAntiSpoof,
   routerPorts,
 } from "../../overlay/desired-rules.ts"
-import { touches } from "../cluster-state/changes.ts"
+import { touches } from "../components.ts"
 import { AntiSpoofTables } from "./anti-spoof-tables.ts"
 import { endOfSlice, type Jobs } from "./jobs.ts"
 import type { Part, PartContext, Pass, PassRequest, Update } from "./part.ts"

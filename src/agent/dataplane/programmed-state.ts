@@ -34,7 +34,7 @@ import { addressingOf, isTunnelled } from "../../model/tunnel/paths.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { vxlanPortOf } from "../../model/tunnel/usage.ts"
-import { touches } from "../cluster-state/changes.ts"
+import { touches } from "../components.ts"
 
 interface ProgrammedNetwork {
   netns: string

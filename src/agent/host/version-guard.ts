@@ -1,8 +1,7 @@
 /** Keeps releases that would misread this node's data from starting on its data directory. */
 import { messageOf } from "../../base/errors.ts"
 import { raisedVersion, type Versioned } from "../../model/versions.ts"
-import { touches } from "../cluster-state/changes.ts"
-import type { AgentContext, Component } from "../components.ts"
+import { type AgentContext, type Component, touches } from "../components.ts"
 import { changeIdentity, type Identity, versionMarks } from "./identity.ts"
 
 interface Options extends Pick<AgentContext, "dataDir" | "log"> {

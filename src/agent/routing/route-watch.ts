@@ -3,7 +3,6 @@
  * probes of ovl's own count as obstacles. Workloads' unanswered connections cause a warning at most.
  */
 import { type Clock, Timer } from "../../base/clock.ts"
-import { otherThanOwn } from "../../linux/namespaces.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
@@ -184,7 +183,7 @@ export class RouteWatch {
     const deadline = new AbortController()
     const timer = new Timer(clock, () => deadline.abort())
     timer.set(CONNECT_TIMEOUT_MS)
-    const namespace = otherThanOwn(ns)
+    const namespace = ns === HOST_NAMESPACE ? undefined : ns
     const connections = this.#servers.map(({ to, port }) => connect({ namespace, address: to, port }, deadline.signal))
     const results = await Promise.all(connections).finally(() => timer.close())
     const passed = results.find((each) => each?.isPassing)

@@ -9,8 +9,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { candidateAddresses, outsideAddresses } from "../../model/nodes/node-addresses.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { formatAddress, isHostPort, parseAddress, portsOf, withPort } from "../../transport/address.ts"
-import { touches } from "../cluster-state/changes.ts"
-import type { Component } from "../components.ts"
+import { type Component, touches } from "../components.ts"
 import { type Identity, saveIdentity } from "../host/identity.ts"
 
 export const SERVERS_MAX = 32

@@ -10,8 +10,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { rangesOfHost, ROUTE_PREFIX_MIN } from "../../model/addresses/subnet-choice.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
-import { touches } from "../cluster-state/changes.ts"
-import type { AgentContext } from "../components.ts"
+import { type AgentContext, touches } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
 /** The host is read this long after a change. */

@@ -28,7 +28,7 @@ import {
   rewriteChanges,
 } from "../tables/contents.ts"
 import { networkTable } from "../tables/network-table.ts"
-import { OwnedTable, removeHostTable, type TableContext } from "../tables/owned-table.ts"
+import { type OwnedTable, removeHostTable, type TableContext } from "../tables/owned-table.ts"
 import { creationOf, deletionOf, ruleCreations } from "../tables/table.ts"
 import { type CompiledClient, compileClient, elementsOf, isOfClients } from "./clients.ts"
 import { installedKeys, type LearntPlan, LearntSets, readLeftMs } from "./learnt.ts"

@@ -1,5 +1,4 @@
 /** A request target for tests that records what was encoded. */
-import { viewOf } from "../../packets/fields.ts"
 import { NLM_F_REQUEST } from "../constants.ts"
 import { MessageWriter } from "../message.ts"
 import type { RequestTarget } from "../request.ts"
@@ -69,7 +68,7 @@ const SHAPES: Record<number, Shape> = {
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex")
 
 function attributes(bytes: Uint8Array, shape: Shape, indent: string): string[] {
-  const view = viewOf(bytes)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const found: { type: number; text: string }[] = []
   for (let at = shape.header; at < bytes.length; ) {
     const length = view.getUint16(at, true)
@@ -93,7 +92,7 @@ function attributes(bytes: Uint8Array, shape: Shape, indent: string): string[] {
  * attribute.
  */
 export function requestTree(bytes: Uint8Array): string {
-  const view = viewOf(bytes)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const type = view.getUint16(4, true)
   // The pattern finds the attribute IFLA_INFO_KIND with the value `veth`, with or without its terminating zero.
   const isVeth = type === 16 && /0[89]00010076657468/.test(hex(bytes))

@@ -12,7 +12,7 @@ import { DOCKER_GATEWAY_BRIDGE, type EdgeContainer } from "../../../model/kernel
 import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import { recordsEgress } from "../../../model/networks/network.ts"
 import { closingNetworks, recordingNetworks } from "../../../model/rules/egress.ts"
-import { hasRemovalOf, touches } from "../../cluster-state/changes.ts"
+import { hasRemovalOf, touches } from "../../components.ts"
 import type { EdgeFilter } from "../edge/edge-filter.ts"
 import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
 import { ContainerGates } from "./container-gates.ts"

@@ -12,7 +12,7 @@ import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/datapl
 import { DOCKER_GATEWAY_BRIDGE } from "../../../model/kernel/edge.ts"
 import { GATEWAY_BRIDGE_TABLE, type PortTranslation, type SegmentLimit } from "../../../model/kernel/gateway-bridge.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
-import { hasRemovalOf } from "../../cluster-state/changes.ts"
+import { hasRemovalOf } from "../../components.ts"
 import type { Part, PartContext, PassRequest, Update } from "../part.ts"
 import { newProblem, type Problem } from "../../../model/problem.ts"
 import { routesAtGateway } from "../../../model/networks/single-interface.ts"

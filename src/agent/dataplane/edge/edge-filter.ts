@@ -30,7 +30,7 @@ import {
 } from "../../../overlay/edge-workloads.ts"
 import { egressIpv6OfId } from "../../../overlay/egress-ipv6.ts"
 import { addressSubnets, publicOnLink } from "../../../overlay/on-link.ts"
-import { touches } from "../../cluster-state/changes.ts"
+import { touches } from "../../components.ts"
 import type { EgressBridge } from "../egress-bridge.ts"
 import { endOfSlice, type Jobs } from "../jobs.ts"
 import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
