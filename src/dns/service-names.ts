@@ -1,6 +1,6 @@
 /** The names that stand for the members of a service, and the content of their SRV records. */
-import { bareIp, familyOf } from "../model/addresses/ip.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { familyOf } from "../model/addresses/ip.ts"
+import { bareAddressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { foldName } from "../model/names.ts"
 import { healthIn, type Member } from "../model/services/members.ts"
 import type { ServiceRecord } from "../model/services/service.ts"
@@ -34,7 +34,7 @@ const SHORT_ID_CHARS = 12
 const HOST_LABEL = /^\w([\w-]*\w)?$/
 
 export function hostOf(endpoint: EndpointRecord): Host {
-  return { endpoint, addresses: addressesOf(endpoint).map(bareIp) }
+  return { endpoint, addresses: bareAddressesOf(endpoint) }
 }
 
 /** Returns the members of a scope. In `tasks`, a member has only the addresses at which it passes. */

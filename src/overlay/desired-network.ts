@@ -10,7 +10,7 @@ import {
   type PortState,
   type RouteState,
 } from "../model/kernel/dataplane.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import { hasNoSubnet, type NetworkRecord } from "../model/networks/network.ts"
 import {
@@ -164,7 +164,7 @@ export function peerOf(
   const vtep = vtepOf(clusterState, network, self, node)
   if (vtep === null) return null
   const { mac, linkLocal } = endpoint
-  const ips = addressesOf(endpoint).map(bareIp)
+  const ips = bareAddressesOf(endpoint)
   return { ips: linkLocal ? [...ips, ...linkLocal] : ips, mac, vtep, pinned: !localMacs.has(mac) }
 }
 
@@ -176,7 +176,7 @@ export function stockPeers(clusterState: ClusterState, nodeId: string, networkId
   const network = clusterState.networks.get(networkId)
   const nodes = clusterState.unreportedOn.get(networkId)?.flatMap((id) => clusterState.nodes.get(id) ?? [])
   if (!network || !nodes) return []
-  const used = new Set([...clusterState.endpointsOf(networkId)].flatMap(addressesOf).map(bareIp))
+  const used = new Set([...clusterState.endpointsOf(networkId)].flatMap(bareAddressesOf))
   return nodes
     .filter((node) => mayServe(node, network.tenant))
     .flatMap(({ id, stock }) => {

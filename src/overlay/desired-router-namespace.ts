@@ -1,7 +1,7 @@
 /** Computes the wanted state of a route's router namespace, and what that namespace may reach of its own host. */
 import { bareIp, familyOf, hostPrefix, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { isHost, isRouterEndpoint } from "../model/endpoints/endpoint-kind.ts"
 import type { RouterInput } from "../model/kernel/firewall.ts"
 import { NOT_PUBLIC } from "../model/nodes/node-addresses.ts"
@@ -48,9 +48,9 @@ function desiredLan(clusterState: ClusterState, parent: string, facts: RouterFac
   return {
     parent,
     mac: endpoint.mac,
-    addresses: addressesOf(endpoint).map(bareIp).filter(isOnLan),
+    addresses: bareAddressesOf(endpoint).filter(isOnLan),
     prefixes: [...carried],
-    proxied: [...endpoints.flatMap(addressesOf).map(bareIp), ...vips].filter(isOnLan).sort(),
+    proxied: [...endpoints.flatMap(bareAddressesOf), ...vips].filter(isOnLan).sort(),
     hostRoutes: hostAddresses.filter(isOnLan).flatMap((dst) => {
       const via = familyOf(dst) === 4 ? endpoint.egress?.gateway : endpoint.egress?.gateway6
       return via ? { dst, via } : []

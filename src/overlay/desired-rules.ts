@@ -4,7 +4,7 @@ import { VXLAN_PORT } from "../base/limits.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
 import { bareIp, familyOf, subnetOfInterface, formatSubnet } from "../model/addresses/ip.ts"
 import { type EgressState, HOST_NAMESPACE, type NetworkState, type PortState } from "../model/kernel/dataplane.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { isHost } from "../model/endpoints/endpoint-kind.ts"
 import type {
   EgressSource,
@@ -126,7 +126,7 @@ export function hostEndpoints(clusterState: ClusterState, nodeId: string): Endpo
 export function hostMembers(clusterState: ClusterState, nodeId: string): HostMember[] {
   return hostEndpoints(clusterState, nodeId).map((endpoint) => ({
     device: endpoint.ifname,
-    addresses: addressesOf(endpoint).map(bareIp),
+    addresses: bareAddressesOf(endpoint),
     subnets: subnetsOf(clusterState, endpoint.networkId),
     exposed: endpoint.host?.expose ?? [],
     isSecure: clusterState.networks.get(endpoint.networkId)?.secure === true,

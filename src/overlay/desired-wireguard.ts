@@ -1,7 +1,7 @@
 /** Computes the wanted state of the namespaces of WireGuard clients from the cluster state. */
 import { bareIp, familyOf } from "../model/addresses/ip.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import type { FirewallState } from "../model/kernel/firewall.ts"
 import type { NetworkRecord } from "../model/networks/network.ts"
 import { candidateAddresses } from "../model/nodes/node-addresses.ts"
@@ -43,7 +43,7 @@ export function desiredClientNamespace(
       ifname: endpoint.ifname,
       mtu: endpoint.owner!.mtu,
       expires: endpoint.owner!.expires,
-      addresses: addressesOf(endpoint).map(bareIp),
+      addresses: bareAddressesOf(endpoint),
       routes: withRouter(workloadRoutes(clusterState, [endpoint], cachedRouter)?.routes ?? [], network, endpoint),
     })),
   }

@@ -1,8 +1,8 @@
 /** Keeps the desired state of one closed network's rules up to date. An update costs in proportion to what changed. */
 import { fnv1a } from "../base/hash.ts"
-import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
+import { type Family, familyOf } from "../model/addresses/ip.ts"
 import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import type { RulesChange, RulesState, SelectedAddress, TaggedRule, TaggedSide } from "../model/rules/tables.ts"
 import { publicNodeAddresses, subnetsNotOutside } from "../model/rules/outside.ts"
 import { type RuleSide, resolveForKernel, servicesTextOf } from "../model/rules/resolve.ts"
@@ -148,7 +148,7 @@ export class NetworkRules {
       if (after) this.#count(after, 1, added)
       if (!before) continue
       former.push(before)
-      released.push(...ipsOf(before).filter((ip) => !after || !ipsOf(after).includes(ip)))
+      released.push(...bareAddressesOf(before).filter((ip) => !after || !bareAddressesOf(after).includes(ip)))
     }
     // The addresses of the endpoints' former records leave the selectors' sets last, so that an address that stays is
     // neither added nor removed.
@@ -306,7 +306,7 @@ export class NetworkRules {
  */
 function count(set: SelectorSet, endpoint: EndpointRecord, step: 1 | -1): SelectedAddress[] {
   const { text, has, tag, addresses } = set
-  return (has(endpoint) ? ipsOf(endpoint) : []).flatMap((ip) => {
+  return (has(endpoint) ? bareAddressesOf(endpoint) : []).flatMap((ip) => {
     const holders = (addresses.get(ip) ?? 0) + step
     if (holders > 0) addresses.set(ip, holders)
     else addresses.delete(ip)
@@ -340,10 +340,6 @@ function groupOf({ id, from, to }: RuleRecord): number {
   const hash = Number.parseInt(id.slice(0, 2), 16)
   const side = [from, to].indexOf(OUTSIDE_SELECTOR)
   return side < 0 ? hash % GROUPS : GROUPS + side * OUTSIDE_GROUPS + (hash % OUTSIDE_GROUPS)
-}
-
-function ipsOf(endpoint: EndpointRecord): string[] {
-  return addressesOf(endpoint).map(bareIp)
 }
 
 function idsOf(records: Iterable<{ id: string }>): string[] {

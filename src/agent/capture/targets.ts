@@ -2,8 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { nearest } from "../../base/nearest.ts"
 import { filterText, parseFilter } from "../../packets/filter/expression.ts"
 import { startsFilter } from "../../packets/filter/start.ts"
@@ -15,8 +14,7 @@ import { exactReferences } from "../../model/endpoints/references.ts"
  */
 export function captureParts(clusterState: ClusterState, request: CaptureRequest): Map<string, CapturePart> {
   const { outer, snaplen } = request
-  const resolveHost = (name: string) =>
-    endpointsNamed(clusterState, name)?.flatMap((each) => addressesOf(each).map(bareIp)) ?? null
+  const resolveHost = (name: string) => endpointsNamed(clusterState, name)?.flatMap(bareAddressesOf) ?? null
   const filter = request.filter === undefined ? null : filterText(parseFilter(request.filter, resolveHost))
   const parts = new Map<string, CapturePart>()
   const partOf = (nodeId: string) =>

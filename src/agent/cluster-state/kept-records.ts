@@ -2,6 +2,7 @@
  * Records that this node keeps in its cluster state although the cluster lacks them or has an older version: after a
  * restore, and for containers that started without a server. They are merged into each batch of the change stream.
  */
+import { keepOnly } from "../../base/collections.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
@@ -45,7 +46,7 @@ export class KeptRecords {
   complete(batch: ChangeBatch): ChangeBatch {
     if (this.endpoints.size + this.networks.size + this.tenants.size + this.#hidden.size === 0) return batch
     const listed = new Set(batch.changes.map(({ id }) => id))
-    if (batch.snapshot) for (const id of this.#hidden.keys()) if (!listed.has(id)) this.#hidden.delete(id)
+    if (batch.snapshot) keepOnly(this.#hidden, listed)
     const changes = batch.changes.flatMap((change) => this.#accept(change, batch.snapshot))
     if (!batch.snapshot) return { ...batch, changes: [...changes, ...this.#reveal()] }
     this.#forgetForeignTenants(batch)

@@ -3,10 +3,11 @@
  * slower, so whatever fails here removes the fast path and is no problem of the node.
  */
 import { Timer } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { messageOf } from "../../base/errors.ts"
 import { type Steps, waitFor } from "../../base/steps.ts"
-import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
-import { addressesOf } from "../../model/endpoints/endpoint.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { bareAddressesOf } from "../../model/endpoints/endpoint.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import {
@@ -216,7 +217,7 @@ export class FastPaths implements Part {
    */
   followEndpoints(endpointIds: readonly string[]): void {
     const { networks } = this.deps.programmed
-    for (const id of this.#obstacles.keys()) if (!networks.has(id)) this.#obstacles.delete(id)
+    keepOnly(this.#obstacles, networks)
     for (const [id, fastPath] of [...this.#networks]) {
       if (networks.has(id)) this.#attempt(id, () => this.#follow(id, fastPath, endpointIds))
       else this.remove(id)
@@ -277,7 +278,7 @@ export class FastPaths implements Part {
     const device = network?.ports.get(endpointId) ?? null
     // A remote endpoint that shares its MAC with a local one stays in the bridge, which has that MAC on a local port.
     if (!record || (device === null && !network?.peers.get(endpointId)?.pinned)) return undefined
-    return { mac: record.mac, addresses: addressesOf(record).map(bareIp), device }
+    return { mac: record.mac, addresses: bareAddressesOf(record), device }
   }
 
   /** Keeps the frames of these services' members in the bridge. Call this before the kernel translates to them. */

@@ -3,8 +3,8 @@
  * would otherwise receive them wherever a rule still allows the address. TCP needs no deletion: the next owner resets it.
  */
 import type { Steps } from "../../base/steps.ts"
-import { bareIp, familyOf, formatIp, type Ip, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
-import { addressesOf } from "../../model/endpoints/endpoint.ts"
+import { familyOf, formatIp, type Ip, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
+import { bareAddressesOf } from "../../model/endpoints/endpoint.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/networks/network.ts"
 import type { Jobs } from "./jobs.ts"
@@ -63,7 +63,7 @@ export class ReleasedAddresses implements Part {
 
   #unusedIn(network: NetworkRecord): (ip: Ip) => boolean {
     const subnets = network.subnets.map(({ subnet }) => parseSubnet(subnet))
-    const endpointAddresses = [...this.deps.clusterState.endpointsOf(network.id)].flatMap(addressesOf).map(bareIp)
+    const endpointAddresses = [...this.deps.clusterState.endpointsOf(network.id)].flatMap(bareAddressesOf)
     const used = new Set([...endpointAddresses, ...gatewaysOf(network)])
     return (ip) => subnets.some((subnet) => subnetContains(subnet, ip)) && !used.has(formatIp(ip))
   }

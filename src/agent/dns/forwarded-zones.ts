@@ -3,17 +3,17 @@
  * the kernel applies that workload's routes, rules and egress to it. Only an attached host's own
  * queries are sent from the host's namespace.
  */
+import { keepOnly } from "../../base/collections.ts"
 import { type DnsTransport, replyTo } from "../../dns/answer.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
 import { inLowerCase, type Query, RCODE, withQuestionOf, writeUpstreamQuery } from "../../dns/message.ts"
 import { DNS_FORWARDS_MAX, DNS_FORWARDS_PER_CLIENT_MAX, PendingQueries } from "../../dns/pending-queries.ts"
 import { type ZoneFailure, ZoneHealth } from "../../dns/zone-health.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { NameRecord } from "../../model/dns/name.ts"
 import { GUEST_QUERY_PORTS } from "../../model/dns/queries.ts"
 import { isGuest, isHost } from "../../model/endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { selectedEndpoints } from "../../model/services/members.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
@@ -92,7 +92,7 @@ export class ForwardedZones implements Component {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (!snapshot && !touches(changes, "name")) return
-    for (const id of this.#health.keys()) if (!this.deps.clusterState.records("names").has(id)) this.#health.delete(id)
+    keepOnly(this.#health, this.deps.clusterState.records("names"))
   }
 
   problems(): Problem[] {
@@ -132,7 +132,7 @@ export class ForwardedZones implements Component {
     return this.#endpointsBeside(endpoint).some((each) => {
       const service = clusterState.serviceAt(each.networkId, address)
       if (service) return selectedEndpoints(clusterState, service).some(({ id }) => id === each.id)
-      return addressesOf(each).map(bareIp).includes(address)
+      return bareAddressesOf(each).includes(address)
     })
   }
 

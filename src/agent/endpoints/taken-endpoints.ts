@@ -9,9 +9,8 @@ import { Job, type JobResult } from "../../base/job.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import { addressesOf, isOfWorkload } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } from "../../model/endpoints/takeover.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { unconfirmedDetach } from "../../model/wireguard/client-access.ts"
@@ -214,7 +213,7 @@ export class TakenEndpoints {
     // The node may still keep such endpoints although the cluster lacks them: a container has started or changed
     // without a server, or the cluster was restored.
     const kept = clusterState.endpointsOfNode(nodeId).filter((endpoint) => {
-      const held = { networkId: endpoint.networkId, addresses: addressesOf(endpoint).map(bareIp) }
+      const held = { networkId: endpoint.networkId, addresses: bareAddressesOf(endpoint) }
       const isTaken = (each: TakeoverRecord) => each.id === endpoint.id || hasAddressOf(each, held)
       return this.deps.unreported.has(endpoint.id) && takeovers.some(isTaken)
     })

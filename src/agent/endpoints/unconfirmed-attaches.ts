@@ -3,6 +3,7 @@
  * response. An attach waits only briefly, because container runtimes and a workload's command wait for it. A response
  * waits once more, so that a node that is merely slow causes no warning.
  */
+import { keepOnly } from "../../base/collections.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { AgentContext } from "../components.ts"
@@ -35,7 +36,7 @@ export class UnconfirmedAttaches {
   /** Records the outcome of the waits of an attach. */
   record(endpoints: readonly Attached[], lag: Lag): void {
     if (lag.revision === null && lag.withoutTunnel.length === 0) return
-    for (const id of this.#lags.keys()) if (!this.deps.clusterState.endpoints.has(id)) this.#lags.delete(id)
+    keepOnly(this.#lags, this.deps.clusterState.endpoints)
     for (const { id } of endpoints) this.#lags.set(id, lag)
   }
 

@@ -2,6 +2,7 @@
  * Records the flows that leave one network, under the names that their clients have asked for. One table of the host
  * counts the flows of all networks, by the workloads' egress addresses.
  */
+import { keepOnly } from "../../base/collections.ts"
 import { isUnidentified, kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { DNS_PORT } from "../../model/dns/queries.ts"
@@ -151,7 +152,7 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     await super.trim(readAt)
     this.#added.clear()
     const owners = new Set(this.history.owners.all.map(({ id }) => id))
-    for (const id of this.#workloads.keys()) if (!owners.has(id)) this.#workloads.delete(id)
+    keepOnly(this.#workloads, owners)
   }
 
   /** Returns the owner of a source. A former owner gets no late packets, which may be those of another tenant. */

@@ -1,7 +1,6 @@
 /** Records the flows within one network, which a table in the network's namespace counts. */
-import { bareIp } from "../../model/addresses/ip.ts"
 import { isUnidentified } from "../../model/endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { FlowRow, KernelFlow } from "../../model/flows/flow.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { CONSUL_PORT } from "../../model/networks/consul-mode.ts"
@@ -46,7 +45,7 @@ export class NetworkRecorder extends Recording<NetworkRecorderOptions> {
     const history = this.history
     if ("vips" in record) history.setOwner({ ...owner, party: `service ${record.name}`, addresses: record.vips }, now)
     else {
-      const addresses = addressesOf(record).map(bareIp)
+      const addresses = bareAddressesOf(record)
       const identified = isUnidentified(record) ? null : undefined
       history.setOwner({ ...owner, party: `workload ${record.workload}`, addresses, identified }, now)
       this.endpoints.set(record.id, record)

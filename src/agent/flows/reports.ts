@@ -1,9 +1,8 @@
 /** The flows of a network as the API shows them. */
 import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/runtime/slices.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import { aliasesOf } from "../../model/endpoints/aliases.ts"
-import { addressesOf } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf } from "../../model/endpoints/endpoint.ts"
 import { identityOf } from "../../model/endpoints/lasting-identity.ts"
 import { EgressEnds, withoutUsedLookups } from "../../model/flows/egress-ends.ts"
 import { type FlowQuery, type FlowReport, type FlowView, type SeenFlow, splitFlowEnd } from "../../model/flows/flow.ts"
@@ -55,7 +54,7 @@ export async function reportFor(collected: Collected, { egress }: Pick<FlowQuery
     .map((each) => ({
       name: each.workload,
       aliases: [...aliasesOf(each)],
-      addresses: addressesOf(each).map(bareIp),
+      addresses: bareAddressesOf(each),
       stopped: stopped.has(each.workload),
     }))
   return { ...coverage, flows: views, ...(absent.length > 0 && { absent }) }

@@ -3,10 +3,10 @@
  * form a ring, in which each sends to the next. Successive probes take the next workloads.
  */
 import type { BridgeCrossing, BridgeEnd, CrossingOutcome } from "../../kernel/kernel.ts"
-import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
 import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { hasNoSubnet, type NetworkRecord, recordsFlows } from "../../model/networks/network.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
@@ -121,7 +121,7 @@ export class BridgeCheck {
   #ends(): End[] {
     const { clusterState, nodeId } = this.deps
     const subnets = subnetsOf(clusterState, this.networkId)
-    const endOf = (endpoint: EndpointRecord) => ({ mac: endpoint.mac, addresses: addressesOf(endpoint).map(bareIp) })
+    const endOf = (endpoint: EndpointRecord) => ({ mac: endpoint.mac, addresses: bareAddressesOf(endpoint) })
     // The namespace of a guest or a WireGuard client passes frames on, whatever their MAC is.
     const all = [...clusterState.indexOfNode(nodeId).byNetwork.get(this.networkId)].filter(
       (endpoint) => endpoint.netns !== null && !isBehindNamespace(endpoint),

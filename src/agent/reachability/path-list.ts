@@ -2,6 +2,7 @@
  * Lists in this node's record the peers to which plain VXLAN does not pass, and the paths with a low MTU. Both ends
  * then send through the tunnel, as soon as a probe has passed there, and networks lower their MTU.
  */
+import { keepOnly } from "../../base/collections.ts"
 import { messageOf } from "../../base/errors.ts"
 import { MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
@@ -96,7 +97,7 @@ export class PathList {
     const now = clock.monotonic()
     this.#history = new Map()
     const ids = new Set([...Object.keys(self.paths ?? {}), ...monitor.shared().keys()])
-    for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id)
+    keepOnly(this.#measured, ids)
     const entries = [...ids].flatMap((id): [string, PathFault][] => {
       const peer = clusterState.nodes.get(id)
       if (peer?.state !== "member") return []

@@ -2,6 +2,7 @@
  * Keeps the merger on another program's tunnel that is the underlay. Such a program loses a whole batch of packets on a
  * path that needs fragments, and ovl cannot read its paths. So packets are merged only for nodes that a batch has reached.
  */
+import { keepOnly } from "../../base/collections.ts"
 import { messageOf } from "../../base/errors.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
 import { MERGER_HINT } from "../../model/tunnel/wireguard.ts"
@@ -47,7 +48,7 @@ export class UnderlayMerger {
     }
     if (!this.#isServed) return
     const shared = this.deps.shared()
-    for (const id of this.#reached.keys()) if (!shared.has(id)) this.#reached.delete(id)
+    keepOnly(this.#reached, shared)
     for (const id of shared.keys()) if (!this.#reached.has(id)) void this.check(id)
   }
 

@@ -4,7 +4,7 @@ import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { INSIDE_ENDPOINTS_MAX, type Inside, type InsideRequest } from "../../model/diagnostics/trace.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { tenantOf } from "../../model/name-rule.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/networks/network.ts"
@@ -123,7 +123,7 @@ export function refusingRoute(clusterState: ClusterState, sender: EndpointRecord
  * that the workload has set itself, except link-local addresses.
  */
 export function usableAddresses(endpoint: EndpointRecord, insides: ReadonlyMap<string, Inside>): string[] {
-  if (endpoint.ip !== null) return addressesOf(endpoint).map(bareIp)
+  if (endpoint.ip !== null) return bareAddressesOf(endpoint)
   return insides.get(endpoint.id)?.addresses.filter((address) => !address.startsWith("fe80:")) ?? []
 }
 

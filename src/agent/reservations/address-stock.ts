@@ -23,7 +23,7 @@ import {
 } from "../../model/addresses/stock.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import type { RequestParams } from "../../model/diagnostics/requests.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { memberNodes } from "../../model/nodes/members.ts"
 import { type Share, SHARE_ENTRIES_MAX, shareSchema, STOCK_NODES_MAX } from "../../model/nodes/stock.ts"
@@ -148,7 +148,7 @@ export class AddressStock {
   #crowdedBy({ type, value }: Change): string | undefined {
     if (!value || (type !== "endpoint" && type !== "reservation" && type !== "service")) return undefined
     const network = this.deps.clusterState.networks.get(value.networkId)
-    const addresses = "vips" in value ? value.vips : "ip" in value ? addressesOf(value).map(bareIp) : value.addresses
+    const addresses = "vips" in value ? value.vips : "ip" in value ? bareAddressesOf(value) : value.addresses
     return network && addresses.some((each) => positionOf(network, each) !== null) ? network.id : undefined
   }
 

@@ -3,6 +3,7 @@
  * probes of ovl's own count as obstacles. Workloads' unanswered connections cause a warning at most.
  */
 import { type Clock, Timer } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
@@ -113,7 +114,7 @@ export class RouteWatch {
     const findCause = () => this.#findCause(source)
     if (this.#servers.length > 0) this.#start("destination", { probe: () => this.#probeServers(source), findCause })
     else if (source.isRouter) this.#start("destination", { probe: async () => this.#readAnswers(source), findCause })
-    for (const part of this.#inherited.keys()) if (!this.#monitors.has(part)) this.#inherited.delete(part)
+    keepOnly(this.#inherited, this.#monitors)
   }
 
   /** Returns the worst of what the two parts show, or null if nothing is probed. */

@@ -3,9 +3,9 @@
  * service's address, and the member's node a published port, so the sum over all nodes has each connection once.
  */
 import { runInBackground } from "../../base/steps.ts"
-import { bareIp, hostPrefix } from "../../model/addresses/ip.ts"
+import { hostPrefix } from "../../model/addresses/ip.ts"
 import type { RequestAnswer, RequestParams } from "../../model/diagnostics/requests.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { hiddenNamespace, HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { transitPortOf } from "../../model/services/ports.ts"
 import type { CalledPorts } from "../../model/services/tables.ts"
@@ -35,7 +35,7 @@ export async function countConnections(
   const netns = hiddenNamespace(networkId)
   if (kernel.identify(netns) !== null) {
     const subnets = service.vips.map(hostPrefix)
-    await add(netns, { subnets, ports: service.ports }, (endpoint) => addressesOf(endpoint).map(bareIp))
+    await add(netns, { subnets, ports: service.ports }, bareAddressesOf)
   }
   if (service.publish.length > 0 && endpoints.some((endpoint) => endpoint.nodeId === nodeId)) {
     const ports = service.publish.map((mapping) => ({ ...mapping, port: transitPortOf(service, mapping) }))

@@ -3,6 +3,7 @@
  * writes, so nodes agree while old and new members differ. The leader removes a service after its last member.
  */
 import { sleep } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
@@ -109,7 +110,7 @@ export class LabelServices {
   async #pass(): Promise<JobResult> {
     const { clusterState, nodeId } = this.deps
     this.#labelled = clusterState.endpointsOfNode(nodeId).filter(({ labels }) => hasServiceLabels(labels))
-    for (const id of this.#forbidden.keys()) if (!clusterState.endpoints.has(id)) this.#forbidden.delete(id)
+    keepOnly(this.#forbidden, clusterState.endpoints)
     const failures: Problem[] = []
     const refused = new Set<string>()
     let result: JobResult = "done"

@@ -6,9 +6,8 @@ import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Diagnostics } from "../../kernel/kernel.ts"
 import type { ListeningPort } from "../../linux/net/listening-sockets.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { IPV6_LOOPBACK } from "../../model/ports/port-mapping.ts"
 import type { Verdict } from "../../model/services/findings.ts"
 import { OUTPUT_MAX_CHARS, type ServiceRecord } from "../../model/services/service.ts"
@@ -40,7 +39,7 @@ export class UnservedPorts {
     if (service.publish.length === 0 && service.ports.every(isChecked)) return verdict
     const sockets = this.#socketsOf(endpoint, endpoint.netns)
     // A member that passes without such a socket redirects its connections, so its sockets prove nothing.
-    const own = addressesOf(endpoint).map(bareIp)
+    const own = bareAddressesOf(endpoint)
     if (!reaches(boundAddresses(sockets, { protocol: "tcp", target: check.port }), own)) return verdict
     const unserved = unservedPorts(service, own, sockets)
     return unserved ? { ...verdict, unserved } : verdict

@@ -2,10 +2,10 @@
 import type { Diagnostics } from "../../kernel/kernel.ts"
 import { forwardingOffAt } from "../../model/diagnostics/docker-causes.ts"
 import { antiSpoofText, conntrackFull } from "../../model/diagnostics/drop-causes.ts"
-import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
+import { familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
-import { addressesOf } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf } from "../../model/endpoints/endpoint.ts"
 import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/endpoints/host-device.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
@@ -69,7 +69,7 @@ function overlayRouteFault(end: LocalEnd, netns: string, clusterState: ClusterSt
     const into = other ? `into ${clusterState.networks.get(other.networkId)?.name}, not into` : "away from"
     return routeFault(`${taken}, which leads ${into} ${network.name}`, hint)
   }
-  if (route.source === null || addressesOf(endpoint).map(bareIp).includes(route.source)) return null
+  if (route.source === null || bareAddressesOf(endpoint).includes(route.source)) return null
   if (admitsAnySource(end) || end.role === "target") return null
   const detail = antiSpoofText(route.source, `the address of ${endpoint.workload} is ${ownIp}`)
   return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
@@ -97,7 +97,7 @@ function egressRouteFault(end: LocalEnd, netns: string, clusterState: ClusterSta
 function forwardedSourceFault(end: LocalEnd, netns: string, clusterState: ClusterState): TraceFault | null {
   const { role, task, endpoint, network, ifname } = end
   const { from, to } = task.leg!.packet
-  const own = addressesOf((task.way === "egress" && endpoint.egress) || endpoint).map(bareIp)
+  const own = bareAddressesOf((task.way === "egress" && endpoint.egress) || endpoint)
   if (role === "target" || admitsAnySource(end) || own.includes(from)) return null
   if (task.way === "overlay" && isRouterOf(clusterState, end)) return null
   const [why, hint] =
@@ -156,7 +156,7 @@ function closedPortFault(
   const to = task.leg?.packet.to ?? task.to
   // A router forwards the connection, so it needs no listening socket.
   if (task.leg && task.way === "overlay" && diagnostics.route(netns, to, null)?.device !== "lo") return null
-  const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [to]
+  const called = task.way === "egress" && endpoint.egress ? bareAddressesOf(endpoint.egress) : [to]
   const { protocol, inner: port } = task.ports
   return listenerFault(diagnostics, { workload: endpoint.workload, netns, called, protocol, port })
 }

@@ -1,7 +1,6 @@
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { OwnProbes } from "../../model/flows/own-probes.ts"
 import { NO_ANTI_SPOOFING } from "../../base/matched-texts.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
@@ -14,7 +13,7 @@ import {
 } from "../../model/kernel/dataplane.ts"
 import type { ForeignInterface } from "../../model/kernel/container-ports.ts"
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { addressesOf, bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isGuest, managedNamespace } from "../../model/endpoints/endpoint-kind.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
 import { isSecureAmong } from "../../model/tunnel/paths.ts"
@@ -201,7 +200,7 @@ type Places = TraceEnd["places"]
 export function placeDetails(end: LocalEnd): Places {
   const { task, endpoint, network, ifname, bridge, route, hostRoute, observed, runtimeInterface } = end
   const isOverlay = task.way === "overlay"
-  const addresses = runtimeInterface?.addresses ?? addressesOf((!isOverlay && endpoint.egress) || endpoint).map(bareIp)
+  const addresses = runtimeInterface?.addresses ?? bareAddressesOf((!isOverlay && endpoint.egress) || endpoint)
   const own = addresses.join(", ")
   const admitted = admitsAnySource(end) ? NO_ANTI_SPOOFING : `anti-spoofing admits ${own}`
   // `aside` is set if the packet uses `lo`, or an egress interface that ovl does not manage, such as Docker's.

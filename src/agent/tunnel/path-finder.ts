@@ -3,6 +3,7 @@
  * WireGuard's own port, so they meet the same firewalls and get its mapping at a NAT.
  */
 import { Timer } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { randomHex } from "../../base/random.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { candidateAddresses } from "../../model/nodes/node-addresses.ts"
@@ -141,8 +142,7 @@ export class PathFinder {
       this.#peers = new Map(topology.peers.map((peer) => [peer.id, peer]))
       this.#idByPort = new Map(topology.peers.map(({ id, tunnel }) => [passthroughPort(tunnel.address), id]))
     }
-    for (const byId of [this.#secrets, this.#directAnswers])
-      for (const id of byId.keys()) if (!this.#peers.has(id)) byId.delete(id)
+    for (const byId of [this.#secrets, this.#directAnswers]) keepOnly(byId, this.#peers)
     this.#topology = topology
     this.#observed = observed
     this.#selectPairs()

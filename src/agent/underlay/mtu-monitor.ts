@@ -3,6 +3,7 @@
  * Changes are reported to the cluster, whose networks use the smallest MTU of all nodes.
  */
 import { aligned, Timer } from "../../base/clock.ts"
+import { keepOnly } from "../../base/collections.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -92,7 +93,7 @@ export class MtuMonitor {
 
   #checkPaths(self: NodeRecord, others: readonly NodeRecord[]): void {
     const otherIds = new Set(others.map(({ id }) => id))
-    for (const id of this.#paths.keys()) if (!otherIds.has(id)) this.#paths.delete(id)
+    keepOnly(this.#paths, otherIds)
     const count = Math.min(others.length, PATHS_PER_CHECK_MAX)
     for (let checked = 0; checked < count; checked++) {
       const node = others[this.#next++ % others.length]!

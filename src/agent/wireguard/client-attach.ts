@@ -3,7 +3,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
-import { addressesOf, type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
+import { type AttachSpec, bareAddressesOf, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import { isWireguardClient, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
@@ -273,7 +273,7 @@ function clientDiffers(name: string, option: string): OvlError {
 }
 
 function differingOption(endpoint: EndpointRecord, client: ClientSpec, spec: AttachSpec): string | undefined {
-  const addresses = addressesOf(endpoint).map(bareIp)
+  const addresses = bareAddressesOf(endpoint)
   const isOther = (address?: string) => address !== undefined && !addresses.includes(canonicalIp(bareIp(address)) ?? "")
   const differs = {
     "--public-key": !client.isGenerated && !client.replacesKey && client.publicKey !== endpoint.owner?.id,

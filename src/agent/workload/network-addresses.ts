@@ -1,7 +1,7 @@
 /** The addresses that a workload asks for on a network, and the warning if it does not get its former ones. */
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses } from "./record.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
@@ -34,7 +34,7 @@ export function addressChoices(
 
 /** Drops the requested addresses that the endpoint does not have. */
 export function heldBy(endpoint: EndpointRecord, { ip, ip6, mac }: RequestedAddresses): RequestedAddresses {
-  const own = addressesOf(endpoint).map(bareIp)
+  const own = bareAddressesOf(endpoint)
   const held = (address: string | null) =>
     address && own.includes(canonicalIp(bareIp(address)) ?? "") ? address : null
   return { ip: held(ip), ip6: held(ip6), mac: mac && endpoint.mac }
@@ -47,7 +47,7 @@ export function changedAddresses(
   before: Addresses,
   hint: string,
 ): Problem[] {
-  const now = addressesOf(endpoint).map(bareIp)
+  const now = bareAddressesOf(endpoint)
   const lost = [before.ip, before.ip6].filter((address) => address !== null && !now.includes(address))
   if (lost.length === 0) return []
   const has = now.join(" and ") || "no address"

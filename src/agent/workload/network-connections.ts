@@ -3,7 +3,7 @@
  * namespaces.
  */
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { addressesOf, type ConnectSpec, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type ConnectSpec, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isGuest, isHost, isRouterEndpoint, isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { endpointOfRoute } from "../../model/routing/routers.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
@@ -194,7 +194,7 @@ export class NetworkConnections {
 
 /** True if the endpoint is what a connect with these options would create. */
 function hasOptions(endpoint: EndpointRecord, { ip, ip6, mac, ifname, egress }: InterfaceOptions): boolean {
-  const own = addressesOf(endpoint).map(bareIp)
+  const own = bareAddressesOf(endpoint)
   return (
     [ip, ip6].every((address) => address === undefined || own.includes(canonicalIp(bareIp(address)) ?? "")) &&
     (mac === undefined || mac.toLowerCase() === endpoint.mac) &&

@@ -4,6 +4,7 @@
  * a closed container's ports to them. Until then, the container's gate or the host holds its packets.
  */
 import { Timer } from "../../../base/clock.ts"
+import { keepOnly } from "../../../base/collections.ts"
 import { OvlError, tryOr } from "../../../base/errors.ts"
 import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
@@ -72,7 +73,7 @@ export class ContainerPorts implements Part {
   setSandboxes(sandboxes: ReadonlyMap<string, NamespacePath>): void {
     this.#sandboxes = sandboxes
     const joined = new Set(sandboxes.values())
-    for (const netns of this.#reported.keys()) if (!joined.has(netns)) this.#reported.delete(netns)
+    keepOnly(this.#reported, joined)
     this.#joinedAt = this.deps.clock.monotonic()
     this.refresh()
   }

@@ -5,9 +5,9 @@
  */
 import { Timer } from "../../../base/clock.ts"
 import { messageOf } from "../../../base/errors.ts"
-import { bareIp, type Family, familyOf } from "../../../model/addresses/ip.ts"
+import { type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
-import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { bareAddressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../../model/kernel/edge.ts"
 import { GATEWAY_BRIDGE_TABLE, type PortTranslation, type SegmentLimit } from "../../../model/kernel/gateway-bridge.ts"
@@ -142,7 +142,7 @@ export class GatewayBridge implements Part {
     endpoints: readonly EndpointRecord[],
     tcpPorts: readonly number[],
   ): PortTranslation | null {
-    const addresses = endpoints.flatMap((each) => (this.#hasWayOut(each) ? addressesOf(each).map(bareIp) : []))
+    const addresses = endpoints.flatMap((each) => (this.#hasWayOut(each) ? bareAddressesOf(each) : []))
     if (addresses.length === 0) return null
     const interfaces = this.deps.kernel.containerPorts.interfacesOf(netns)
     const found = interfaces.find(({ isUp, port }) => isUp && port?.bridge === DOCKER_GATEWAY_BRIDGE)

@@ -1,4 +1,5 @@
 /** Keeps the translation of service addresses in the namespaces of this node's networks. */
+import { keepOnly } from "../../../base/collections.ts"
 import { type Steps, waitFor } from "../../../base/steps.ts"
 import type { KernelRow } from "../../../model/kernel/kernel-view.ts"
 import { renderPlan } from "../../../model/kernel/operation.ts"
@@ -105,7 +106,7 @@ export class ServiceAddresses implements Part {
     const { clusterState, serviceTracker, scheduler, programmed } = this.deps
     if (serviceTracker.isBehind) this.#members.request()
     else this.#endMembersJob()
-    for (const id of this.#networks.keys()) if (!programmed.networks.has(id)) this.#networks.delete(id)
+    keepOnly(this.#networks, programmed.networks)
     const byNetwork = Map.groupBy(serviceTracker.changes, ({ before, after }) => (before ?? after)!.service.networkId)
     for (const [id, changes] of byNetwork) {
       const served = this.#networks.get(id)
