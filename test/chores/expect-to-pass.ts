@@ -12,5 +12,5 @@ export async function expectToPass(name: string, plan: Step[]): Promise<void> {
     const shorten = `make chores ARGS='--replay ${saved}/steps'`
     throw new Error(`${describeFailure({ steps, failure })}\nsteps and logs: ${saved}\nto shorten them: ${shorten}`)
   }
-  expect(steps).toHaveLength(plan.length)
+  expect(plan.filter((step) => !steps.includes(step)).map(({ line }) => `not possible: ${line}`)).toEqual([])
 }

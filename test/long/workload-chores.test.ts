@@ -141,7 +141,7 @@ testWithDocker(
         h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker run -d --name=c2 --network=blue
         h2: docker stop c2
-        h1: ovl network rm blue
+        h1: ovl network rm blue --force
         h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker stop c1
         h2: docker network prune -f
