@@ -9,7 +9,7 @@ import { MemberWithdrawals } from "./withdrawal.ts"
 /** Withdraws a workload on a manual clock. `report` stands for the leader. */
 async function withdraw(report: () => Promise<number>, services = [serviceRecord(1, RED, {})]) {
   const clock = new ManualClock()
-  const outcome = { isDone: false, announcements: 0, waitedMs: 0 }
+  const outcome = { isDone: false, announcedAtMs: [] as number[], waitedMs: 0 }
   const withdrawals = new MemberWithdrawals({
     nodeId: NODE_1,
     clusterState: new ClusterState(),
@@ -18,7 +18,7 @@ async function withdraw(report: () => Promise<number>, services = [serviceRecord
     cluster: { awaitChange: async ({ revision }) => ({ lagging: [], failed: [], revision }) },
     memberChecks: { withdraw: () => ({ services, report, end() {} }), recheck: () => ({ services, report }) },
     isWorkloadPaused: () => false,
-    answers: { announce: () => void outcome.announcements++ },
+    answers: { announce: () => void outcome.announcedAtMs.push(outcome.waitedMs) },
   })
   void withdrawals.withdrawWorkload([]).then(() => Object.assign(outcome, { isDone: true }))
   await new Promise(setImmediate)
@@ -31,16 +31,17 @@ async function withdraw(report: () => Promise<number>, services = [serviceRecord
 }
 
 test("a workload that gets no connections of a service does not wait", async () => {
-  expect(await withdraw(async () => 1, [])).toEqual({ isDone: true, announcements: 0, waitedMs: 0 })
+  expect(await withdraw(async () => 1, [])).toEqual({ isDone: true, announcedAtMs: [], waitedMs: 0 })
 })
 
 test("a confirmed withdrawal waits only for the last requests", async () => {
-  expect(await withdraw(async () => 1)).toEqual({ isDone: true, announcements: 0, waitedMs: 250 })
+  expect(await withdraw(async () => 1)).toEqual({ isDone: true, announcedAtMs: [], waitedMs: 250 })
 })
 
 test.each([
   ["is missing", () => Promise.reject(new Error("no leader"))],
   ["hangs", () => new Promise<number>(() => {})],
-])("if the leader %s, the nodes are informed directly, and the wait ends within 2 s", async (_, report) => {
-  expect(await withdraw(report)).toMatchObject({ isDone: true, announcements: 1 })
+])("if the leader %s, the nodes are informed directly until the wait ends within 2 s", async (_, report) => {
+  const informed = expect.arrayContaining([500, 750, 1_000, 1_250])
+  expect(await withdraw(report)).toMatchObject({ isDone: true, announcedAtMs: informed })
 })

@@ -22,6 +22,8 @@ const WORKLOAD_WAIT_MAX_MS = 1_500
 const LAST_REQUESTS_MS = 250
 /** If no server has confirmed a withdrawal after this time, the other nodes get it directly. */
 const ANNOUNCE_AFTER_MS = 500
+/** An announcement reaches only the nodes that have polled this one, and a new member's first poll may still come. */
+const ANNOUNCE_EVERY_MS = 250
 /** A node or a container that still runs this long after its withdrawal has not stopped after all. */
 const WITHDRAWN_MAX_MS = 60_000
 
@@ -123,9 +125,13 @@ export class MemberWithdrawals {
       return false
     })
     if (await waitAtMost(clock, ANNOUNCE_AFTER_MS, isConfirmed)) return
-    // A node that goes down waits long enough to be polled.
-    if (maxMs < NODE_WAIT_MAX_MS) answers.announce()
-    if (!(await waitAtMost(clock, remainingMs(), isConfirmed))) await sleep(clock, remainingMs())
+    while (remainingMs() > 0) {
+      // A node that goes down waits long enough to be polled.
+      if (maxMs < NODE_WAIT_MAX_MS) answers.announce()
+      const pause = sleep(clock, Math.min(ANNOUNCE_EVERY_MS, remainingMs()))
+      if (await Promise.race([isConfirmed, pause])) return
+      await pause
+    }
   }
 
   async #confirm({ services, report }: HealthChange, timeoutMs: number): Promise<boolean> {
