@@ -30,22 +30,22 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
   const labelsOf = (name: string) => one.node.endpoint(name).labels
 
   test("a new selector has the running containers when service create returns", async () => {
-    one.run("aa", "--network red --label app=web --label private=1")
-    two.run("bb", "--network red --label app=web --label traefik.enable=true")
-    two.run("cc", "--network none --label app=web")
+    one.run("aa", "--network red --label tier=web --label private=1")
+    two.run("bb", "--network red --label tier=web --label traefik.enable=true")
+    two.run("cc", "--network none --label tier=web")
     two.node.ovl("attach --network red --container cc --label given=1")
     expect((await one.endpoint("aa")).labels).toBeUndefined()
     expect((await two.endpoint("bb")).labels).toEqual({ "traefik.enable": "true" })
-    one.node.ovl("service create web --network red --port 80 --check none --select label:app=web")
+    one.node.ovl("service create web --network red --port 80 --check none --select label:tier=web")
     expect(healthOf(one.node, "web")).toBe("aa passing, bb passing, cc passing")
-    expect(["aa", "cc"].map(labelsOf)).toEqual([{ app: "web" }, { app: "web", given: "1" }])
+    expect(["aa", "cc"].map(labelsOf)).toEqual([{ tier: "web" }, { tier: "web", given: "1" }])
   })
 
   test("a switch to another label keeps the labels of the former members until they have left", async () => {
     one.node.ovl("service update web --select label:private=1")
     expect(healthOf(one.node, "web")).toBe("aa passing")
-    one.node.ovl("service update web --select label:app=web")
-    expect(labelsOf("aa")).toEqual({ app: "web", private: "1" })
+    one.node.ovl("service update web --select label:tier=web")
+    expect(labelsOf("aa")).toEqual({ tier: "web", private: "1" })
   })
 
   test("an attached container that is created again brings its own labels, and those of attach stay", async () => {

@@ -164,7 +164,7 @@ describeAsRoot("a host that is a member", () => {
     )
     const leaving = () => Object.keys(subnets).filter((to) => two.machine.try(`ping -c1 -W1 ${to}`).status === 0)
     expect(leaving()).toEqual([])
-    two.machine.run("nft delete table inet ovl-host")
+    two.machine.sh("nft delete table inet ovl-host; nft delete table inet ovl-keep")
     await until(() => leaving().length === 2, "they leave without the guard")
     await two.resume()
     two.ovl("network rm --force sealed")

@@ -48,13 +48,13 @@ describeAsRoot("services in operation", () => {
     ])
   })
 
-  test("a client lists the members of a network that it does not follow, and a shared name needs its network", () => {
+  test("a client lists the members of a network that it does not use, and a shared name needs its network", () => {
     server.ovl("run -d --network green --name lone")
     far.ovl("service create web --network green --port 80 --select lone")
     expect(near.ovl("service ls")).toMatch(/^web +green +10.65.10.254 .* 0\/1\nweb +red +10.65.10.254 .* 2\/3$/m)
     expect(near.try("service inspect web")).toMatchObject({ status: 2, stderr: expect.stringContaining("web.red") })
-    expect(problems(server)).toMatchObject([{ code: "service_unavailable", level: "warning" }])
-    expect(problems(near)).toEqual([])
+    for (const node of [server, near])
+      expect(problems(node)).toMatchObject([{ code: "service_unavailable", level: "warning" }])
     expect(near.try("network rm green").status).toBe(4)
     near.ovl("network rm --force green")
     expect(near.json<ServiceView>("service inspect web").network).toBe("red")

@@ -134,11 +134,11 @@ describeAsRoot("--publish-from", () => {
   test("holds on a secure network, and at a node that has missed the change", async () => {
     one.ovl("network create vault --secure")
     serve(one, "--network vault --name db-1 --alias db")
-    one.ovl("service create db --network vault --port 80 -p 8004:80")
-    await until(() => answering(outside, [], [`${OTHER}>${two.address}:8004`]).length > 0, "the port is open")
+    one.ovl("service create db --network vault --port 80 -p 8005:80")
+    await until(() => answering(outside, [], [`${OTHER}>${two.address}:8005`]).length > 0, "the port is open")
     await two.stop("SIGKILL")
     expect(one.try(`service update db --publish-from ${API}`).stderr).toContain("failed nodes lack the change: n2")
-    for (const node of cluster.nodes) await expectLimited(node, 8004)
+    for (const node of cluster.nodes) await expectLimited(node, 8005)
     await two.resume()
   })
 
