@@ -7,6 +7,7 @@ import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../../support/docker-lab.ts"
+import { keepersOf } from "../../support/keeper.ts"
 import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
@@ -164,7 +165,10 @@ describeAsRoot("a host that is a member", () => {
     )
     const leaving = () => Object.keys(subnets).filter((to) => two.machine.try(`ping -c1 -W1 ${to}`).status === 0)
     expect(leaving()).toEqual([])
-    two.machine.sh("nft delete table inet ovl-host; nft delete table inet ovl-keep")
+    two.machine.run("nft delete table inet ovl-host")
+    expect(leaving()).toEqual([])
+    // The copy of the guard ends with its keeper.
+    two.machine.run(["kill", ...keepersOf(two.machine)])
     await until(() => leaving().length === 2, "they leave without the guard")
     await two.resume()
     two.ovl("network rm --force sealed")
