@@ -4,11 +4,13 @@
 import { until } from "../../support/wait.ts"
 import { isSettled } from "../checks/services.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { isReady, isRunning, members, named } from "../model.ts"
+import { isReady, isRunning, members, type Model, named } from "../model.ts"
 import type { Site } from "../site.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 
 const CLIENT = "consul-client"
+
+const hasDiscovery = ({ hosts }: Model) => hosts.every(({ isOld }) => !isOld)
 
 async function use(site: Site, { model, host, operands: [network = ""] }: Situation): Promise<void> {
   const node = site.node(host.name)
@@ -25,11 +27,14 @@ async function use(site: Site, { model, host, operands: [network = ""] }: Situat
   const rule = node.ovl(`rule add ${network} --from ${CLIENT} --to net:consul`)
   for (const method of ["PUT", "GET", "DELETE"]) await answers(method, own, "200")
   await answers("PUT", "chore", "403")
-  node.ovl(`network update ${network} --prometheus`)
-  const discovery = `exec ${CLIENT} -- curl -s -m 2 ${new URL("/api/v1/discovery/prometheus", keys)}`
-  await until(() => node.try(discovery).stdout.includes(`"container":"${CLIENT}"`), "Prometheus would find the client")
+  if (hasDiscovery(model)) {
+    node.ovl(`network update ${network} --prometheus`)
+    const discovery = `exec ${CLIENT} -- curl -s -m 2 ${new URL("/api/v1/discovery/prometheus", keys)}`
+    await until(() => node.try(discovery).stdout.includes(`"container":"${CLIENT}"`), "Prometheus finds the client")
+    node.ovl(`network update ${network} --no-prometheus`)
+  }
   node.ovl(`rule rm ${rule}`)
-  node.ovl(`network update ${network} --consul off --no-prometheus`)
+  node.ovl(`network update ${network} --consul off`)
   await answers("GET", own, "000")
   node.ovl(`rm --force ${CLIENT}`)
 }
@@ -43,6 +48,9 @@ const useConsul: Chore = {
     const isSuitable = !!network?.subnet && network.hasGateway && tenantOf(name) === DEFAULT
     const areCurrent = isSettled(model) && members(model).every(isRunning)
     return isReady(model, host) && host.tenants === null && isSuitable && areCurrent
+  },
+  apply({ model }) {
+    if (hasDiscovery(model)) model.refusesOld = true
   },
   perform: use,
 }
