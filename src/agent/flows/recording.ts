@@ -205,7 +205,7 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
 
   /** Returns the row without ovl's own probes to the address or name `to`, or null if nothing else is left. */
   protected withoutProbes(row: FlowRow, to: string): FlowRow | null {
-    return this.deps.ownProbes ? this.deps.ownProbes.discount(row, to, this) : row
+    return this.deps.ownProbes ? this.deps.ownProbes.discount(row, to, this.history) : row
   }
 
   protected saveLater(): void {

@@ -13,11 +13,11 @@ const ROW = {
 } as const
 
 /** Returns the connections that are left of each reading after one probe at the time 10,000. */
-function left(...readings: Partial<FlowRow>[]) {
+function left(readings: Partial<FlowRow>[], recording = { began: 0 }) {
   const probes = new OwnProbes()
   probes.announce({ workload: "web", to: DB, protocol: "tcp", port: 80, time: 10_000, durationMs: 1_000 })
   return readings.map(
-    (each) => probes.discount({ ...ROW, connections: 1, last: 10_001, ...each }, DB, probes)?.connections,
+    (each) => probes.discount({ ...ROW, connections: 1, last: 10_001, ...each }, DB, recording)?.connections,
   )
 }
 
@@ -32,5 +32,9 @@ test.each<[string, Partial<FlowRow>[], (number | undefined)[]]>([
   ["so does one to another port", [{ port: 81 }], [1]],
   ["a later connection is a flow, even if the probe was lost", [{ last: 20_000 }], [0]],
 ])("%s", (_, readings, expected) => {
-  expect(left(...readings)).toEqual(expected)
+  expect(left(readings)).toEqual(expected)
+})
+
+test("a probe from before the recording hides no connection of the workload", () => {
+  expect(left([{ last: 12_500 }], { began: 12_000 })).toEqual([1])
 })

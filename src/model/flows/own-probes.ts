@@ -38,25 +38,29 @@ export class OwnProbes {
   }
 
   /** Returns the row without the connections of probes to `to`, or null if it has no others. */
-  discount(row: FlowRow, to: string, recording: object): FlowRow | null {
+  discount(row: FlowRow, to: string, recording: { began: number }): FlowRow | null {
     const all = this.#probes.get(keyOf({ ...row, workload: splitFlowEnd(row.from)[1], to }))
     if (!all) return row
     const sent = all.filter(({ probe }) => probe.time - SLACK_MS.before <= row.last)
-    const uncounted = sent.filter(({ counted }) => !counted.has(recording))
+    const uncounted = sent.filter(({ probe, counted }) => endOf(probe) >= recording.began && !counted.has(recording))
     for (const { counted } of uncounted.slice(0, row.connections)) counted.add(recording)
     const connections = Math.max(0, row.connections - uncounted.length)
-    const isLast = sent.some(({ probe }) => row.last <= probe.time + probe.durationMs + SLACK_MS.after)
+    const isLast = sent.some(({ probe }) => row.last <= endOf(probe) + SLACK_MS.after)
     return connections === 0 && isLast ? null : { ...row, connections }
   }
 
   #prune(now: number): void {
     this.#prunedAt = now
     for (const [key, all] of this.#probes) {
-      const kept = all.filter(({ probe }) => probe.time + probe.durationMs + PROBES_KEPT_MS > now)
+      const kept = all.filter(({ probe }) => endOf(probe) + PROBES_KEPT_MS > now)
       if (kept.length > 0) this.#probes.set(key, kept)
       else this.#probes.delete(key)
     }
   }
+}
+
+function endOf({ time, durationMs }: Probe): number {
+  return time + durationMs
 }
 
 function keyOf({ workload, to, protocol, port }: Omit<Probe, "time" | "durationMs">): string {

@@ -39,7 +39,7 @@ describeAsRoot("a lab with a closed network", () => {
     expect(await machine.failures()).toEqual([])
     await machine.on("host-1", "ovl exec api-1 -- ping -c1 -W0.1 db")
     const { stdout } = await machine.on("host-1", "ovl flows shop --refused --json")
-    expect(JSON.parse(stdout)).toMatchObject([{ from: "api-1", to: "db", protocol: "icmp" }])
+    expect(JSON.parse(stdout)).toMatchObject([{ from: "api-1", to: "db", protocol: "icmp", connections: 1 }])
   })
 
   test("a missing rule and an open network fail, and `up` repairs both without replacing a workload", async () => {
