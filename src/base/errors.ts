@@ -90,9 +90,9 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
     return { error: { code: this.code, message: this.message, hint: this.hint } }
   }
 
-  /** Returns this error with another message or hint. The code, the kind and the cause stay. */
+  /** Returns this error with another message or hint. The code, the kind, the cause and `hasLines` stay. */
   reworded({ message = this.message, hint = this.hint }): OvlError {
-    return new OvlError(this.code, message, { kind: this.kind, hint, cause: this.cause })
+    return new OvlError(this.code, message, { kind: this.kind, hint, cause: this.cause, hasLines: this.hasLines })
   }
 
   /** Builds an error that another process reported. A newer version may have codes that this version does not know. */

@@ -86,12 +86,7 @@ async function startLab(context: BaseContext, topology: Topology): Promise<void>
 
 /** Replaces a hint that refers to the lab, which is about to be removed. */
 function withoutHintAt(lab: string, thrown: unknown): unknown {
-  const { code, message, kind, hint } = asOvlError(thrown)
-  if (!hint.includes(lab) && code !== "workload_exited") return thrown
-  return OvlError.received({
-    code,
-    message,
-    kind,
-    hint: "`ovl lab up` with the same file keeps the lab for inspection",
-  })
+  const error = asOvlError(thrown)
+  if (!error.hint.includes(lab) && error.code !== "workload_exited") return thrown
+  return error.reworded({ hint: "`ovl lab up` with the same file keeps the lab for inspection" })
 }

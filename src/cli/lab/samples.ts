@@ -25,5 +25,5 @@ export function withSampleHint(error: unknown, file: string, io: Io): unknown {
     ...(directory === undefined ? [] : [`to use the sample of that name, give its path: ${join(directory, name)}`]),
     ...(isName ? [`the argument is a file: \`ovl lab up --name ${file}\` starts the default lab under that name`] : []),
   ]
-  return advice.length === 0 ? error : new OvlError(error.code, error.message, { hint: advice.join("; ") })
+  return advice.length === 0 ? error : error.reworded({ hint: advice.join("; ") })
 }

@@ -83,12 +83,11 @@ export class WorkloadControl {
       return await request(client, ownName(workload))
     } catch (error) {
       if (!(error instanceof OvlError)) throw error
-      const { code, message, kind } = error
       const inLab = (verb: string) => ["ovl lab", verb, "--name", this.#paths.lab, name].join(" ")
       const hint = error.hint
         .replace("`ovl ps`", "`ovl lab ls --json`")
         .replace(NODE_COMMAND, (_, verb) => `\`${inLab(verb)}\``)
-      throw OvlError.received({ code, message, kind, hint })
+      throw error.reworded({ hint })
     }
   }
 
