@@ -4,7 +4,7 @@
  */
 import { readPages } from "./support/console-page.ts"
 import { ROOT } from "./support/environment.ts"
-import { BASE_PACKAGES, PROFILES } from "./support/profiles.ts"
+import { BASE_PACKAGES, type Profile, PROFILES } from "./support/profiles.ts"
 
 export interface Suite {
   /** For `make test SUITE=NAME`. */
@@ -55,6 +55,10 @@ export const DEBIAN_SID =
 
 const ARM64_SYSTEM = "trixie base-files libc6 libstdc++6 busybox-static kmod iproute2 iptables iputils-ping util-linux"
 const PACKAGES = "node_modules/.bin/bun scripts/dist.ts"
+
+function profileSystem({ name, packages }: Profile): string {
+  return `sh scripts/debian-system.sh .cache/profile-${name} trixie ${[...BASE_PACKAGES, ...packages].join(" ")}`
+}
 
 /** `names` are separated by white space. */
 function named(folder: string, names: string): string[] {
@@ -175,13 +179,17 @@ export const SUITES: readonly Suite[] = [
     name: "releases",
     about: "upgrades from every release; run it after a change of records or of messages between nodes",
     level: "long",
-    minutes: 4,
-    prepare: [CURRENT_PROGRAMS],
+    minutes: 7,
+    prepare: [
+      CURRENT_PROGRAMS,
+      profileSystem(PROFILES["debian-cloud"]),
+      "sh scripts/install-conda.sh --if-possible .cache/conda-applications traefik caddy",
+    ],
     needsRoot: true,
     files: named(
       "test/compat",
       `advertised-address container-labels docker-recreate earlier-all-at-once mixed-routing mixed-tenants new-cluster proxy-labels
-      recorded-flows restored-backups routing-rules second-copies secure`,
+      recorded-flows rehearsal/upgrade restored-backups routing-rules second-copies secure`,
     ),
   },
   {
@@ -475,14 +483,7 @@ export const SUITES: readonly Suite[] = [
     minutes: 12,
     needsRoot: true,
     files: ["test/long/profiles/*"],
-    prepare: [
-      ...Object.values(PROFILES).map(
-        ({ name, packages }) =>
-          `sh scripts/debian-system.sh .cache/profile-${name} trixie ${[...BASE_PACKAGES, ...packages].join(" ")}`,
-      ),
-      PROFILE_PACKAGES,
-      `${PACKAGES} --only x64`,
-    ],
+    prepare: [...Object.values(PROFILES).map(profileSystem), PROFILE_PACKAGES, `${PACKAGES} --only x64`],
   },
   {
     name: "arm64",
