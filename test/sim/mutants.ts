@@ -236,7 +236,7 @@ const WRITE_AHEAD: readonly Mutant[] = [
   mutant(
     "a record of the write-ahead file is not flushed",
     "store/replicated/backend-disk.ts",
-    "return this.#backend.writeAhead.flushNow()",
+    "return this.backend.writeAhead.flushNow()",
     "return",
   ),
   mutant(

@@ -22,7 +22,7 @@ export const STOCK_MUTANTS: Record<string, Patch> = {
   },
   "a node uses a grant before its cluster state is on disk": {
     file: AGENT,
-    find: "await this.#deps.flushClusterState()",
+    find: "await this.deps.flushClusterState()",
     replace: "void 0",
   },
 }
